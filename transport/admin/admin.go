@@ -1,8 +1,8 @@
 // Package admin serves the admin port of a node. Through it, operators and the tokenring CLI inspect metrics, members,
 // partitions, limits, keys, usage, events and profiles, and change limits, keys and the gossip keyring.
 //
-// Processes on the node's machine need no token, so by default the port listens only on loopback. Other machines need
-// a token with the admin, support or read permission.
+// Processes on the node's machine need no token, so by default the port listens only on loopback. Other machines need a
+// token with the admin, support or read permission. The support permission adds changes of single keys to reading.
 //
 // Start reading at [Handler] and register in admin.go, which wire up all routes. The other files are:
 //
@@ -81,14 +81,14 @@ type Config struct {
 	Ring        Ring
 	Connections Connections
 	Limits      *limits.Registry
-	Limiter     request.Limiter // peeks at, resets and unlocks buckets
+	Limiter     request.Limiter // runs the peeks, resets and unlocks that operators request
 	Keyring     Keyring
 	Reports     Reports
 	Usage       UsageLister
-	Events      eventFeed               // may be nil
-	Traffic     trafficAnalyser         // may be nil
+	Events      eventFeed               // the recent denials, lockouts and reached quota thresholds; may be nil
+	Traffic     trafficAnalyser         // suggests parameters for a limit from its recent checks; may be nil
 	Counts      func(limit string) bool // reports whether statistics are kept under this limit name
-	Envoy       Envoy                   // nil if Envoy's service is off
+	Envoy       Envoy                   // nil if the rate limit service for Envoy proxies is off
 	// Tokens are the tokens that operators may present. If it is nil, other machines may only read the metrics.
 	Tokens *identity.Tokens
 	Audit  *slog.Logger // the audit log, with one line per change; may be nil

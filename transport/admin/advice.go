@@ -24,10 +24,10 @@ type Advice struct {
 	Level string `json:"level"`
 	Text  string `json:"text"`
 	Do    string `json:"do"`
-	Check string `json:"check"` // the check of "tokenring doctor" under which this advice is listed
+	Check string `json:"check"` // the name of the health check under which the command "tokenring doctor" lists this advice
 }
 
-// Levels of advice.
+// The values of Advice.Level, which says how urgent a piece of advice is.
 const (
 	levelOK      = "ok"      // informational: no action is needed now
 	levelWarning = "warning" // an operator should act
@@ -45,13 +45,13 @@ func sortAdvice(all []Advice) {
 
 const (
 	recentSteps             = 12  // how many of the latest 5-second steps of a time series the advice considers: one minute
-	briefSteps              = 4   // this many steps with degraded checks are normal when a node dies or stalls
-	failureDetectionSeconds = 15  // after this long without a report, a stopped node would have been declared dead
+	briefSteps              = 4   // for this many 5-second steps, checks decided without their owner are normal after a node fails
+	failureDetectionSeconds = 15  // gossip declares a stopped node dead within this time, so a longer silence has another cause
 	startupSeconds          = 60  // how long a new node may stay unready while it takes over its partitions
 	maxLagSeconds           = 5.0 // the replication lag that is normal under load
 )
 
-// Actions that several kinds of advice share.
+// Remedies (values of Advice.Do) that several kinds of advice share.
 const (
 	noAction      = "None."
 	finishUpgrade = "Finish the upgrade."
@@ -62,14 +62,14 @@ const (
 // problem.
 type adviser []Advice
 
-// add appends advice: check is the doctor's check that it belongs to, do is the remedy, and format describes the
-// problem.
+// add appends advice: check is the health check of "tokenring doctor" that it belongs to, do is the remedy, and format
+// describes the problem.
 func (a *adviser) add(check, level, do, format string, args ...any) {
 	*a = append(*a, Advice{level, fmt.Sprintf(format, args...), do, check})
 }
 
-// advise derives advice from the reports and the members of a cluster, the most urgent first. If redis is set, the
-// buckets are in Redis and no node owns any.
+// advise finds the problems of a cluster in the status reports of its nodes and in its member list. It returns advice
+// for the operator, the most urgent first. If redis is set, the buckets are in Redis and no node owns any.
 func advise(all []nodeReport, nodes []NodeFigures, redis bool) []Advice {
 	a := adviser{}
 	minNodes := minNodesStateOf(all)
@@ -92,7 +92,7 @@ func advise(all []nodeReport, nodes []NodeFigures, redis bool) []Advice {
 	a.onLostZones(nodes)
 	a.onDead(dead, live, minNodes, redis)
 	a.onMinNodes(minNodes, len(live), len(dead))
-	if !redis && !minNodes.stopped { // nodes below --min-nodes are a minority, which sees only some of the zones
+	if !redis && !minNodes.stopped { // nodes that reach fewer members than --min-nodes see only some of the availability zones
 		a.onZones(all, nodes)
 	}
 	a.onConnections(all)
@@ -144,9 +144,9 @@ func (a *adviser) onDead(dead, live []string, minNodes minNodesState, redis bool
 }
 
 // onNode reports an unusual state of one node. A node that is starting, stopping or has only just stopped responding
-// gets a note and no warning.
+// gets only informational advice (levelOK).
 func (a *adviser) onNode(n *NodeFigures, t *nodeReport, minNodes minNodesState) {
-	if errors.Is(t.err, report.ErrTooOld) { // not a failure: onVersions reports nodes that are too old
+	if errors.Is(t.err, report.ErrTooOld) { // the node's release cannot send statistics, which onVersions reports as a pending upgrade
 		t = &nodeReport{node: t.node}
 	}
 	joinedAfterReports := t.node == ""
@@ -178,7 +178,7 @@ func (a *adviser) onConnections(all []nodeReport) {
 	from := map[string][]string{}
 	namesSlowLink := map[string]bool{} // keyed by the text of the warning
 	for _, t := range all {
-		if t.BelowMinNodes { // onMinNodes reports that state, so keep only the connection problems
+		if t.BelowMinNodes { // onMinNodes warns that the node reaches too few members, so keep only its connection problems
 			t.Warning = t.Unreached
 		}
 		if t.Warning != "" && t.NotReady == "" { // for an unready node, onNode reports the same problem
@@ -243,8 +243,8 @@ func (a *adviser) onMissingShadowDenials(nodes []string) {
 	}
 }
 
-// onDegradedChecks reports checks of the last minute that were decided without their owner or Redis, and names the
-// likely cause.
+// onDegradedChecks reports the rate limit checks of the last minute that were decided without their owner or Redis, and
+// names the likely cause.
 func (a *adviser) onDegradedChecks(all []nodeReport, minNodes minNodesState, redis bool) {
 	var degraded []int
 	for _, t := range all {
@@ -278,9 +278,9 @@ func (a *adviser) onReplication(all []nodeReport) {
 	owned := 0
 	replicated := 0
 	lag := 0.0
-	replicating := 0        // nodes that certainly keep replicas; older releases do not report --replicas 0
+	replicating := 0        // nodes known to have replication on; older releases do not report if it is off
 	for _, t := range all { // replicas that have lost buckets to eviction count as complete here: onCapacity reports them
-		if t.BelowMinNodes { // such a node reports its paused partitions as replicated but not as owned, which would skew the ratio
+		if t.BelowMinNodes { // it has stopped deciding, and counts its partitions as replicated but not as owned, skewing the ratio
 			continue
 		}
 		owned += t.Partitions
@@ -392,7 +392,7 @@ func (a *adviser) onProblems(all []nodeReport) {
 			continue
 		}
 		where := "on " + strings.Join(nodes, ", ")
-		if kind.check != checkFiles { // an invalid file is a lasting state, so it has no count
+		if kind.check != checkFiles { // an invalid file is a lasting state, so the message does not say how often it occurred
 			where = fmt.Sprintf("%d in the last five minutes, %s", count, where)
 		}
 		text := kind.text
@@ -421,9 +421,9 @@ func undefinedLimits(all []nodeReport) string {
 // A minNodesState summarizes what the reports say about --min-nodes. A node that reaches fewer members than that stops
 // deciding checks.
 type minNodesState struct {
-	lowest, highest int      // the range of the flag over all nodes; they differ during a rolling change
-	below           []string // ids of the nodes that reach too few members
-	stopped         bool     // all nodes that have reported are in below, so no key fails over
+	lowest, highest int      // the range of --min-nodes over all nodes; they differ while a rolling restart changes it
+	below           []string // ids of the nodes that reach fewer members than --min-nodes
+	stopped         bool     // every node that has reported reaches too few members, so none takes over a dead node's keys
 }
 
 func minNodesStateOf(all []nodeReport) minNodesState {
@@ -446,8 +446,8 @@ func minNodesStateOf(all []nodeReport) minNodesState {
 	return m
 }
 
-// onMinNodes reports nodes that are below --min-nodes, differing values of the flag, or that one more failure would
-// stop the cluster.
+// onMinNodes warns if nodes have stopped deciding because they reach fewer members than --min-nodes, if that flag
+// differs between nodes, or if one more failure would stop the cluster.
 func (a *adviser) onMinNodes(m minNodesState, live, dead int) {
 	switch {
 	case len(m.below) > 0:
@@ -507,7 +507,7 @@ func (a *adviser) onZones(all []nodeReport, nodes []NodeFigures) {
 	case len(zones) == 1:
 		a.add(checkZones, levelWarning, "Start nodes in another zone.", "All running nodes are in zone %s, so the loss of that zone resets all buckets.",
 			slices.Collect(maps.Keys(zones))[0])
-		return // skip onZoneReplicas, which would report every partition
+		return // with a single zone, onZoneReplicas would report every partition as lacking a replica in another zone
 	case zones.Uneven():
 		a.add(checkZones, levelWarning, "Run the same number of nodes in each zone.",
 			"Zones are uneven (%s), so the nodes of small zones keep more replicas and need more memory.", listZones(zones))
@@ -517,8 +517,8 @@ func (a *adviser) onZones(all []nodeReport, nodes []NodeFigures) {
 	}))
 }
 
-// onZoneReplicas reports partitions without a replica in another zone. It is only a note while members are joining or
-// leaving, or while replicas are still being filled, since it then resolves by itself.
+// onZoneReplicas reports partitions without a replica in another zone. The advice is only informational while members
+// are joining or leaving, or while replicas are still being filled, since it then resolves by itself.
 func (a *adviser) onZoneReplicas(all []nodeReport, remedy string, changing bool) {
 	count := 0
 	persists := false
@@ -620,8 +620,8 @@ func listHighest(counts map[string]int) string {
 	return strings.Join(names, ", ")
 }
 
-// onUnknownPlans warns of checks that name a plan which their limit lacks. Such checks succeed, so their callers would
-// not notice.
+// onUnknownPlans warns of checks that name a plan (a named set of parameters, such as "pro") which their limit lacks.
+// Such checks succeed, so their callers would not notice.
 func (a *adviser) onUnknownPlans(all []nodeReport) {
 	if checks := problemsByLimit(all, report.UnknownPlan); len(checks) > 0 {
 		a.add(checkCallers, levelWarning, "Add the plan with tokenring limits set NAME --plan PLAN, or correct its name in the caller or gateway.",
@@ -697,9 +697,9 @@ func (t *nodeReport) tls() report.TLS {
 	return *t.TLS
 }
 
-// toleratedCloses is how many connections that close without a request are attributed to a port scanner or a timeout,
-// in addition to one per node. All other causes of failed handshakes are certain misconfigurations. A single one of
-// those is a warning, since a gateway that fails open may retry only rarely.
+// toleratedCloses is how many TLS connections, beyond one per affected node, may close without a request before
+// operators are warned: a port scanner or a timeout can cause those. Any other failed handshake shows a
+// misconfiguration, and gets a warning at once, since a gateway that fails open may retry only rarely.
 const toleratedCloses = 2
 
 // failedHandshakes sums up the failed TLS handshakes of all nodes for one port and one cause.
@@ -737,7 +737,8 @@ func (a *adviser) onHandshakes(all []nodeReport) {
 	}
 }
 
-// onUnsavedUsage warns of billed quotas on nodes without --data, whose usage is only in memory.
+// onUnsavedUsage warns if the usage of quotas that are used for billing (those with keep_usage) is only in memory,
+// because nodes run without --data.
 func (a *adviser) onUnsavedUsage(all []nodeReport) {
 	var nodes, names []string
 	for _, t := range all {
@@ -767,8 +768,8 @@ func (o *reportCollector) adviseOnDormant() []Advice {
 	return a
 }
 
-// adviseOnGaps warns of open gaps, which are times for which usage reports may lack checks. Operators then learn of
-// them before an invoice job does. With await, it first waits for current data from the other nodes.
+// adviseOnGaps warns of gaps: time spans for which the usage reports of quotas may lack checks. Operators then learn of
+// them before they write invoices from those reports. With await, it first waits for current data from the other nodes.
 func (o *reportCollector) adviseOnGaps(ctx context.Context, await bool) (a adviser) {
 	gaps, ok := o.config.Usage.(gapStore)
 	if !ok || o.config.Ring.NotReady() != "" { // a starting node has not yet received the other nodes' data

@@ -100,8 +100,8 @@ func checkAccess(tokens *identity.Tokens, r *http.Request, needed identity.Right
 		return checkWithoutToken(r)
 	}
 	e := request.AsError(tokens.Verify(authorization, needed))
-	// A browser prompts for another token only after a 401, so the page's HTML gets one. The page's own API calls
-	// keep their 403, whose message the page shows.
+	// A browser prompts for another token only after a 401, so a request for the admin page's HTML gets a 401. The
+	// page's own API calls keep their 403, whose message the page shows.
 	isPageLoad := fromBrowser && r.URL.Path == "/"
 	return &denial{code: string(e.Code), message: e.Message, challenge: e.Code == request.Unauthenticated || isPageLoad}
 }
@@ -116,8 +116,9 @@ func convertBasicAuth(r *http.Request) bool {
 	return ok
 }
 
-// checkRestrictedToken denies a request that exceeds the permission of its support or read token. That also applies on
-// this machine, where a dashboard or its reverse proxy may run. For any other token, it returns nil.
+// checkRestrictedToken denies a request that needs more than its token permits, if that token may only read, or only
+// read and change single keys (the support permission). That also applies on this machine, where a dashboard or its
+// reverse proxy may run. For any other token, it returns nil.
 func checkRestrictedToken(tokens *identity.Tokens, authorization string) *denial {
 	switch {
 	case tokens.Allow(authorization, identity.MaySupport):
@@ -130,7 +131,8 @@ func checkRestrictedToken(tokens *identity.Tokens, authorization string) *denial
 	return nil
 }
 
-// checkWithoutToken denies a request that would need no token, if it only seems to come from an operator on this machine.
+// checkWithoutToken examines a request that has no valid token but may not need one, as on loopback. It denies the
+// request if a service mesh has forwarded it, or if a foreign web page may have sent it.
 func checkWithoutToken(r *http.Request) *denial {
 	switch {
 	case isLoopback(r) && !isLocal(r):

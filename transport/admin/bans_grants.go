@@ -20,9 +20,10 @@ import (
 	"github.com/tokenring/tokenring/transport/request"
 )
 
-// A ban denies all checks of a key, and a grant raises its quota. The package limits calls both layers.
+// A ban denies all checks of a key, and a grant raises its quota. Package limits has the common name "layer" for the
+// two.
 
-// A banOrGrantRequest is a parsed PUT of a ban or a grant.
+// A banOrGrantRequest is a parsed PUT request that bans a key or grants it extra quota.
 type banOrGrantRequest struct {
 	id     limits.ID
 	amount int64
@@ -107,11 +108,12 @@ func endOf(fields url.Values, now time.Time) (time.Time, error) {
 	if err != nil {
 		return time.Time{}, fmt.Errorf("for: %w", err)
 	}
-	return now.Add(d).Add(time.Second - 1).Truncate(time.Second), nil // rounded up to a second, so that many entries share one interned expiry
+	// Rounded up to a second, so that many bans and grants share an expiry, which saves memory.
+	return now.Add(d).Add(time.Second - 1).Truncate(time.Second), nil
 }
 
-// editor returns a view of the registry through which a request edits a ban or a grant. An edit through it is audited,
-// and calls changed for each of its changes.
+// editor returns a view of the registry of limits through which a request edits a ban or a grant of extra quota. An
+// edit through it is audited, and calls changed for each of its changes.
 func (h keyHandler) editor(r *http.Request, changed func(limits.Change)) *limits.Registry {
 	return h.limits.Observed(func(all []limits.Change) {
 		h.audit(r).Edited(all)
@@ -121,8 +123,8 @@ func (h keyHandler) editor(r *http.Request, changed func(limits.Change)) *limits
 	}).If(unlessAbandoned(r, func(*limits.Set) error { return rejectPreconditions(r) }))
 }
 
-// putBanOrGrant sets a ban or a grant: kind is limits.Ban or limits.Grant. By default, a grant lasts until the key's
-// current quota period ends.
+// putBanOrGrant bans a key or grants it extra quota: kind is limits.Ban or limits.Grant. By default, a grant lasts
+// until the key's current quota period ends.
 func (h keyHandler) putBanOrGrant(w http.ResponseWriter, r *http.Request, kind string) {
 	req, err := readBanOrGrant(w, r, kind, h.limits.Now())
 	if err == nil {
@@ -176,7 +178,8 @@ func (h keyHandler) refuseEnvoyRule(kind string, id limits.ID) error {
 		"with the key's value and %s", request.Quote(id.Limit), kind, instead)
 }
 
-// grantWarnings explains why a key is still denied after a grant. The argument is the key's state with the grant.
+// grantWarnings explains why a key is still denied after an operator has granted it extra quota. The argument is the
+// key's state with the grant.
 func grantWarnings(a *node.Answer) (all []string) {
 	if a.Err != nil || a.Degraded || a.Unlimited || a.BannedFor != 0 {
 		return nil
@@ -210,7 +213,7 @@ func (h keyHandler) deleteBanOrGrant(w http.ResponseWriter, r *http.Request, kin
 		Limit     string   `json:"limit"`
 		Key       string   `json:"key"`
 		Deleted   bool     `json:"deleted"`
-		CoveredBy *Layer   `json:"covered_by,omitempty"` // the ban or grant of a network, which still applies to the key
+		CoveredBy *Layer   `json:"covered_by,omitempty"` // a ban or grant for an IP network that contains the key, and so still applies
 		Warnings  []string `json:"warnings,omitempty"`
 	}{Limit: id.Limit, Deleted: found, Warnings: isolationWarnings(h.limits)}
 	set := h.limits.Set()
@@ -224,7 +227,7 @@ func (h keyHandler) deleteBanOrGrant(w http.ResponseWriter, r *http.Request, kin
 }
 
 // isUnknown reports whether a key has no usage, lockout or override, which suggests a typo. It returns false whenever
-// that cannot be determined, as for a network.
+// that cannot be determined, as for a key that is a whole IP network.
 func (h keyHandler) isUnknown(ctx context.Context, id limits.ID) bool {
 	network, err := netip.ParsePrefix(id.Key)
 	hasManyAddresses := err == nil && !network.IsSingleIP()
@@ -243,8 +246,8 @@ func mostUsed(responses []node.Answer) *node.Answer {
 	return new(slices.MaxFunc(responses, func(a, b node.Answer) int { return cmp.Compare(a.Used, b.Used) }))
 }
 
-// periodEnd returns when the current quota period of a key ends. It is zero if the limit is not a quota, and so can
-// have no grant.
+// periodEnd returns when the current quota period of a key ends. It is zero if the limit is not a quota, since only a
+// quota has periods and can be raised by a grant.
 func (h keyHandler) periodEnd(ctx context.Context, id limits.ID) (time.Time, error) {
 	if e := h.limits.Set().Find(limits.ID{Limit: id.Limit}); e == nil || e.Quota == "" {
 		return time.Time{}, nil
@@ -262,9 +265,9 @@ func (h keyHandler) periodEnd(ctx context.Context, id limits.ID) (time.Time, err
 	return time.Unix(0, a.Customer.PeriodEnd), nil
 }
 
-// refreshUsageReport makes a changed grant appear in the usage report at once, and not only after the key's next check.
-// It charges zero tokens to each of the key's buckets that has usage, which makes the bucket record its new quota. It
-// returns the state of the key.
+// refreshUsageReport makes a changed grant of extra quota appear in the usage report at once, and not only after the
+// key's next check. It charges zero tokens to each of the key's buckets that has usage, which makes the bucket record
+// its new quota. It returns the state of the key.
 func (h keyHandler) refreshUsageReport(ctx context.Context, id limits.ID) *node.Answer {
 	ctx = context.WithoutCancel(ctx)
 	checks := h.clientPeeks(id)

@@ -47,8 +47,8 @@ const stateSuspect = "suspect"
 // firstRelease is the only release that cannot report its version.
 const firstRelease = "v0.1.0"
 
-// Config.Reports may also implement these interfaces. Their methods are not in Reports, since adding one to a released
-// interface would break its implementations.
+// Config.Reports may also implement these optional interfaces. Their methods are not in the interface Reports, since
+// adding one to a released interface would break its implementations.
 type (
 	linkReporter interface{ BrokenLinks() []report.BrokenLink }
 	slowReporter interface{ SlowMembers() []string }
@@ -136,12 +136,12 @@ type RingView struct {
 	Partitions []Partition `json:"partitions"`
 
 	Zones         map[string]string `json:"zones,omitempty"`           // the zone of each live node that has one, by node id
-	BelowMinNodes bool              `json:"below_min_nodes,omitempty"` // the node reaches fewer than --min-nodes members and decides nothing, even if Ready
+	BelowMinNodes bool              `json:"below_min_nodes,omitempty"` // the node reaches fewer than --min-nodes members, so it decides no checks, even if Ready
 	Warning       string            `json:"warning,omitempty"`         // a problem of the node, as reported by GET /readyz
 }
 
-// Config.Reports may also implement these interfaces. Their methods are not in Reports, since adding one to a released
-// interface would break its implementations.
+// Config.Reports may also implement these optional interfaces. Their methods are not in the interface Reports, since
+// adding one to a released interface would break its implementations.
 type (
 	minNodesReporter interface{ BelowMinNodes() bool }
 	warningReporter  interface{ Warning() string }
@@ -153,11 +153,16 @@ type Partition struct {
 	Owner     string `json:"owner"`  // the intended owner, computed from the member list
 	Holder    string `json:"holder"` // the current owner; "" if the responding node knows of none
 	Epoch     uint64 `json:"epoch"`
-	Role      string `json:"role"`    // the responding node's role: none, claiming, holding, frozen or paused
-	Heir      string `json:"heir"`    // the node with the replica; "" unless the responding node is the current owner
-	Copied    bool   `json:"copied"`  // the replica on the node Heir is complete
-	Copy      string `json:"copy"`    // the state of the responding node's own replica: none, partial or complete
-	Buckets   int    `json:"buckets"` // how many buckets the responding node has, as owner or as replica
+
+	// Role is the responding node's role in the partition: "none", "claiming" (it asks the other members for ownership),
+	// "holding" (it is the owner, and decides checks), "frozen" (it is the owner, but is handing over or waits to merge
+	// usage), or "paused" (it was the owner when it stalled or fell below --min-nodes).
+	Role string `json:"role"`
+
+	Heir    string `json:"heir"`    // the node that has the partition's replica; "" unless the responding node is the current owner
+	Copied  bool   `json:"copied"`  // the replica, on the node that the field Heir names, is complete
+	Copy    string `json:"copy"`    // the state of the responding node's own replica: none, partial or complete
+	Buckets int    `json:"buckets"` // how many buckets the responding node has, as owner or as replica
 
 	// WithoutZoneCopy is set if the responding node is the current owner and has a zone, but no other zone has a
 	// complete replica.

@@ -15,7 +15,8 @@ import (
 	"github.com/tokenring/tokenring/transport/internal/survey"
 )
 
-// The names of the doctor's checks. Scripts pass them to --ignore, so they never change.
+// The names of the health checks that the command "tokenring doctor" runs. Scripts pass them to --ignore, so they never
+// change.
 const (
 	checkMembers      = "members"
 	checkDead         = "dead-members"
@@ -38,15 +39,16 @@ const (
 	checkCallers      = "callers"
 )
 
-// A check is one line of "tokenring doctor". It groups the advice on one subject, and has nothing to do with rate limit
-// checks.
+// A check is one health check of the command "tokenring doctor". It groups the advice on one subject, and has nothing
+// to do with rate limit checks.
 type check struct {
 	name      string
-	okSummary string // the text to show if there is no advice
-	// strict makes the check fail even for informational advice, such as that a node is starting. No further node may
-	// be stopped until such a state has ended.
+	okSummary string // the text to show if this health check has found no problem
+	// strict makes this health check fail even for a harmless, temporary state, such as a node that is starting. An
+	// operator should not stop another node until that state has ended.
 	strict bool
-	// needsNoReports means that this node can evaluate the check even if some members have not reported.
+	// needsNoReports means that this node can evaluate the health check even if some members have not sent their status
+	// reports.
 	needsNoReports bool
 }
 
@@ -74,7 +76,7 @@ var checks = []check{
 
 // A diagnosis is the response to GET /v1/doctor.
 type diagnosis struct {
-	OK      bool          `json:"ok"` // no check has failed
+	OK      bool          `json:"ok"` // no health check has failed, apart from those that the request ignores
 	Node    string        `json:"node"`
 	Cluster string        `json:"cluster"`
 	Checks  []checkResult `json:"checks"`
@@ -91,16 +93,18 @@ type checkStatus string
 
 const (
 	statusOK      checkStatus = "ok"
-	statusNote    checkStatus = "note" // the check has findings, but they need no action
+	statusNote    checkStatus = "note" // the health check has findings, but they need no action
 	statusFailed  checkStatus = "failed"
-	statusIgnored checkStatus = "ignored" // the check has failed, but the request lists it in ?ignore
-	// statusUnknown means that some members have not reported. The check "members" or "versions" then fails.
+	statusIgnored checkStatus = "ignored" // the health check has failed, but the request lists it in ?ignore
+	// statusUnknown means that a health check cannot be evaluated, because some members have not sent their status
+	// reports. The health check "members" or "versions" then fails, and names them.
 	statusUnknown checkStatus = "unknown"
 )
 
-// doctorFacts are what the doctor needs from the nodes' reports, in addition to the advice.
+// doctorFacts are the facts from the nodes' status reports that the health checks of GET /v1/doctor need, and that an
+// Overview lacks.
 type doctorFacts struct {
-	current     []string  // the nodes that have responded, and are new enough to report all that the doctor checks
+	current     []string  // the nodes that have responded, and whose release reports all that the health checks need
 	firstExpiry time.Time // the earliest expiry of any certificate; zero if there are none
 }
 
@@ -118,7 +122,7 @@ func doctorFactsOf(all []nodeReport) (f doctorFacts) {
 	return f
 }
 
-// doctor serves GET /v1/doctor.
+// doctor serves GET /v1/doctor: it runs all health checks of the cluster, and responds with their results.
 func (o *reportCollector) doctor(w http.ResponseWriter, r *http.Request) {
 	ignored, err := readIgnored(r)
 	if err != nil {
@@ -128,11 +132,12 @@ func (o *reportCollector) doctor(w http.ResponseWriter, r *http.Request) {
 	var gaps adviser
 	var wg sync.WaitGroup
 	wg.Go(func() { gaps = o.adviseOnGaps(r.Context(), true) })
-	setups := o.fetchSetups(r.Context()) // must come before refresh, since it makes each node update its report
+	setups := o.fetchSetups(r.Context()) // also makes each node update its statistics, so it must come before refresh
 	latest := o.refresh()                // a cached overview could show a node as healthy that has stopped since
 	wg.Wait()
 
-	// Replace the overview's advice on gaps, which did not wait for current data.
+	// The overview's warnings about incomplete usage reports ("gaps") did not wait for current data from the other
+	// nodes, so replace them with those that did.
 	advice := adviser(slices.DeleteFunc(slices.Clone(latest.Advice), func(a Advice) bool { return a.Check == checkGaps }))
 	advice = append(advice, gaps...)
 	unreported := advice.onChecklist(latest, setups)
@@ -152,8 +157,8 @@ func (o *reportCollector) doctor(w http.ResponseWriter, r *http.Request) {
 	respond(w, http.StatusOK, d)
 }
 
-// evaluate returns the result of the check, given all advice. The list unreported has the live members whose reports
-// are missing or incomplete.
+// evaluate returns the result of the health check, given all problems found in the cluster. The list unreported has the
+// live members whose status reports are missing or incomplete.
 func (c check) evaluate(all []Advice, unreported []string) checkResult {
 	result := checkResult{Name: c.name, Findings: []Advice{}}
 	failed := false
@@ -183,7 +188,8 @@ func (c check) evaluate(all []Advice, unreported []string) checkResult {
 	return result
 }
 
-// readIgnored returns the checks that the query parameter ignore lists. Their failure does not fail the diagnosis.
+// readIgnored returns the health checks that the query parameter ignore lists. Their failure does not fail the
+// diagnosis.
 func readIgnored(r *http.Request) (ignored []string, err error) {
 	query, err := readQuery(r, "ignore")
 	if err != nil {
@@ -203,8 +209,9 @@ func readIgnored(r *http.Request) (ignored []string, err error) {
 	return ignored, nil
 }
 
-// The rest of this file is the production checklist: advice that only the doctor gives. A cluster may deviate from it
-// on purpose, and unlike the doctor, the admin page has no way to ignore a check.
+// The rest of this file is the production checklist: recommended settings that only the command "tokenring doctor"
+// verifies. The admin page omits them, because a cluster may deviate on purpose, and only the command can ignore a
+// finding.
 
 // A setupSurveyor fetches the configuration of all nodes. Config.Reports may implement it. The method is not in
 // Reports, since adding one to a released interface would break its implementations.
@@ -234,8 +241,8 @@ func (all setups) where(condition func(checkup.Setup) bool) string {
 	return strings.Join(ids, ", ")
 }
 
-// onChecklist compares the cluster with the production checklist. It returns the live members that have not sent both a
-// complete report and their configuration.
+// onChecklist adds advice where the cluster deviates from the settings recommended for production. It returns the live
+// members that have not sent both a complete report and their configuration.
 func (a *adviser) onChecklist(latest *timedOverview, all setups) (unreported []string) {
 	var old []string
 	live := 0
@@ -251,7 +258,7 @@ func (a *adviser) onChecklist(latest *timedOverview, all setups) (unreported []s
 			continue
 		case isCurrent:
 			a.add(checkMembers, levelOK, "Try again. If it persists, check its log and load.", "%s has not reported its settings.", n.ID)
-		case n.Told: // onNode and onVersions cover the nodes that sent no report
+		case n.Told: // it has sent a report, but of an older release; onNode and onVersions cover nodes that sent none
 			old = append(old, n.ID)
 		}
 		unreported = append(unreported, n.ID)

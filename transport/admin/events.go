@@ -38,7 +38,7 @@ func (h eventsHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		page, err = h.feed.Read(r.Context(), q)
 	}
 	// Report an undefined limit only on an empty first page, where it is probably a typo. A deleted limit may still
-	// have events, and a client that follows with a cursor waits for the limit to come back.
+	// have events, and a client that polls with a cursor should keep waiting in case the limit is defined again.
 	if err == nil && q.Limit != "" && q.Cursor == "" && len(page.Events) == 0 && !h.counts(q.Limit) {
 		err = &limits.NotDefinedError{ID: limits.ID{Limit: q.Limit}}
 	}

@@ -204,11 +204,13 @@ func respondError(w http.ResponseWriter, err error) {
 	respond(w, status, body)
 }
 
-// maxFaultyFields is how many faults contribute to the lists of fields in an error. The message has as many.
+// maxFaultyFields is how many validation errors of a request have their field listed in the error response. The
+// response's message describes the same number.
 const maxFaultyFields = 20
 
-// unknownFieldFault matches the parser's fault for an unknown field, whose name a limits.Fault has only in its message.
-// The parser is part of this binary and a test covers the match, so clients need not depend on the wording.
+// unknownFieldFault matches the error that the parser of limits reports for an unknown field. A limits.Fault has the
+// name of such a field only in its message. The parser is part of this binary and a test covers the match, so clients
+// need not depend on the wording.
 var unknownFieldFault = regexp.MustCompile(`^"(\w+)" is not a field`)
 
 // addFaultyFields lists the invalid and the unknown fields in the response e, if err identifies any.

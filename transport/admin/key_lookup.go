@@ -20,18 +20,19 @@ import (
 
 // A keyLookup is the response to GET /v1/keys: one key under all limits.
 type keyLookup struct {
-	// Key is the key or its digest, whichever is safe to show. It is empty if the key may be a credential, and no limit
-	// has state for it.
+	// Key is the key itself, or its hash if the key is a secret such as an API key. It is empty if the key may be a
+	// credential, and no limit has state for it.
 	Key      string            `json:"key,omitempty"`
 	Verdict  *verdict          `json:"verdict"`
-	DeniedBy []string          `json:"denied_by"` // the limits that would deny its next check
+	DeniedBy []string          `json:"denied_by"` // the limits that would deny the key's next check
 	Limits   []json.RawMessage `json:"limits"`    // the key's state in each limit that has one, the most severe first
 	Searched int               `json:"searched"`  // how many limits and Envoy rules were searched
 	Unknown  []string          `json:"unknown"`   // the limits for which the owner or Redis did not respond
 	Complete bool              `json:"complete"`  // every owner has responded, and this node has reached its cluster
 }
 
-// A limitFinding is the most relevant bucket of a key in one limit, with its verdict.
+// A limitFinding is the state of a key in one limit: the most restricted of its buckets, and a summary of whether its
+// next check would be allowed.
 type limitFinding struct {
 	*node.Answer
 	verdict *verdict
@@ -68,8 +69,8 @@ func (h keyHandler) lookUp(w http.ResponseWriter, r *http.Request) {
 	respond(w, http.StatusOK, l)
 }
 
-// hasPlan reports whether a limit defines a plan. Peeks must name only defined plans, or they would trigger the warning
-// about checks with unknown plans.
+// hasPlan reports whether a limit defines the given plan (a named set of parameters, such as "pro"). Peeks must name
+// only defined plans, or operators would be warned that clients name unknown ones.
 func hasPlan(set *limits.Set, limit, plan string) bool {
 	rule := set.Resolve(limit, "")
 	if rule == nil || plan == "" {
@@ -83,8 +84,8 @@ func anyHasPlan(set *limits.Set, plan string) bool {
 	return slices.ContainsFunc(slices.Collect(set.Names()), func(limit string) bool { return hasPlan(set, limit, plan) })
 }
 
-// checksInLimits returns a peek for each bucket of a key, in all limits. A peek gets the plan and the billing day of
-// named only if its limit supports them.
+// checksInLimits returns a peek for each bucket of a key, in all limits. The argument named has the plan and the
+// billing day from the operator's request. A peek gets each only if its limit supports it.
 func (h keyHandler) checksInLimits(set *limits.Set, key string, named node.Check) (checks []node.Check) {
 	for limit := range set.Names() {
 		rule := set.Resolve(limit, "")
@@ -104,9 +105,10 @@ func (h keyHandler) checksInLimits(set *limits.Set, key string, named node.Check
 	return checks
 }
 
-// peekWithRememberedPlan repeats the peeks whose plan is unknown, and updates responses. Only quotas remember a key's
-// plan, so if they agree on one, it is assumed for the other limits that define it. With a limit's default parameters,
-// a customer on a larger plan would seem to be exhausted.
+// peekWithRememberedPlan repeats the peeks for which the key's plan (such as "pro") is unknown, and updates responses.
+// Only the buckets of quotas store a key's plan, so if they agree on one, it is assumed for the other limits that
+// define it. Otherwise a customer on a larger plan would be measured against a limit's default parameters, and seem
+// exhausted.
 func (h keyHandler) peekWithRememberedPlan(ctx context.Context, set *limits.Set, checks []node.Check, responses []node.Answer) {
 	var plans []string
 	for _, a := range responses {
@@ -199,14 +201,14 @@ func hasUsage(a *node.Answer) bool {
 	return !a.Degraded && (a.Used > 0 || a.Remaining < a.Burst || a.LockedFor > 0)
 }
 
-// isKnown reports whether a key has usage, a lock, an override, a grant or a ban.
+// isKnown reports whether a key has usage, a lockout, an override, a grant of extra quota or a ban.
 func isKnown(set *limits.Set, a *node.Answer) bool {
 	return hasUsage(a) || a.BannedFor != 0 || keyDetailsOf(set, a).Grant != nil || set.Override(a.Limit, a.Key) != ""
 }
 
-// shownKey returns the form of a key that is safe to show, since the key of a secret limit is a credential. That is the
-// key itself if a limit already shows it in plain text, or if no limit would hash it. It is the digest if only secret
-// limits have state for the key, and otherwise "".
+// shownKey returns the form of a key that is safe to show, since a limit that is marked as secret has credentials as
+// its keys, and stores only their hashes (digests). That is the key itself if a limit already shows it in plain text,
+// or if no limit would hash it. It is the digest if only secret limits have state for the key, and otherwise "".
 func shownKey(set *limits.Set, key string, found []limitFinding) string {
 	if slices.ContainsFunc(found, func(f limitFinding) bool { return !bucket.IsDigest(f.Key) }) {
 		return key
@@ -222,8 +224,8 @@ func shownKey(set *limits.Set, key string, found []limitFinding) string {
 	return key
 }
 
-// overallVerdict returns the verdict over all limits. The findings must be sorted with the most severe first, and
-// unknown lists the limits whose owner did not respond.
+// overallVerdict sums up whether the next check of a key would be allowed, over all limits. The findings must be sorted
+// with the most severe first, and unknown lists the limits whose owner did not respond.
 func overallVerdict(found []limitFinding, unknown []string) *verdict {
 	switch {
 	case len(found) > 0 && found[0].verdict.State.denies():

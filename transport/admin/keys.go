@@ -38,8 +38,8 @@ type keyHandler struct {
 	envoy   Envoy // may be nil
 	cluster Cluster
 	peers   Connections
-	lister  keyLister // may be nil
-	feed    eventFeed // may be nil
+	lister  keyLister // lists all keys of a limit, for ?all=true; may be nil
+	feed    eventFeed // has the recent denials of each key; may be nil
 	auditor
 }
 
@@ -87,7 +87,7 @@ func parseKeyQuery(r *http.Request) (key string, c node.Check, err error) {
 			return "", c, fmt.Errorf("unknown parameter %s: expected key, plan or anchor_day", request.Quote(name))
 		}
 	}
-	c, err = req.Check(admission.InProcess) // trusted, since authorize has already checked the operator
+	c, err = req.Check(admission.InProcess) // validate as for a trusted caller, since authorize has already checked the operator
 	return keys[0], c, err
 }
 
@@ -107,7 +107,8 @@ func (h keyHandler) checksOf(r *http.Request, cost int64) (checks []node.Check, 
 		}
 	}
 	if h.limits.Set().Resolve(limit, "") == nil {
-		// The limiter would count an operator's typo as a failed check, and raise a warning.
+		// Reject an unknown limit here: the limiter would count an operator's typo as a client's failed check, and
+		// raise a warning.
 		return nil, &node.UnknownLimitError{Name: limit}
 	}
 	others := h.aliasesInUse(r.Context(), limits.ID{Limit: limit, Key: key}, cost)
@@ -124,9 +125,9 @@ func (h keyHandler) decide(ctx context.Context, checks []node.Check) []node.Answ
 	return responses
 }
 
-// peek reads the buckets of checks without consuming tokens. If a check names no plan, but its bucket remembers one
-// from the key's last check, peek repeats the read with that plan. It also stores the plan in checks, for the caller's
-// next operation.
+// peek reads the buckets of checks without consuming tokens. If a check names no plan (a named set of parameters, such
+// as "pro"), but its bucket has stored one from the key's last check, peek repeats the read with that plan. It also
+// stores the plan in checks, for the caller's next operation.
 func (h keyHandler) peek(ctx context.Context, checks []node.Check) []node.Answer {
 	responses := h.decide(ctx, peeksOf(checks))
 	again := false
@@ -161,8 +162,8 @@ func (h keyHandler) show(w http.ResponseWriter, r *http.Request) {
 	h.respond(w, r, mostRestricted(h.peek(r.Context(), checks)), nil)
 }
 
-// resetOrUnlock serves a reset or an unlock. The cost is bucket.Reset or bucket.Unlock, the special costs that encode
-// these operations in a check.
+// resetOrUnlock serves a reset, which erases a key's usage, or an unlock, which ends its lockout. The cost is
+// bucket.Reset or bucket.Unlock, the special costs that encode these operations in a check.
 func (h keyHandler) resetOrUnlock(w http.ResponseWriter, r *http.Request, cost int64) {
 	if err := rejectPreconditions(r); err != nil {
 		respondError(w, err)
@@ -193,7 +194,8 @@ func (h keyHandler) resetOrUnlock(w http.ResponseWriter, r *http.Request, cost i
 	h.respond(w, r, a, &total)
 }
 
-// mayUnlock returns an error unless the limit has a lockout, and all nodes support unlocking.
+// mayUnlock returns an error unless the limit is configured to lock out keys that exceed it, and all nodes support
+// ending a lockout.
 func (h keyHandler) mayUnlock(limit string) error {
 	if e := h.limits.Set().Find(limits.ID{Limit: limit}); e == nil || e.Extras.Terms().Lockout == "" {
 		return fmt.Errorf("limit %q has no lockout, so none of its keys is locked: to let a key go on, give it a grant or reset it", limit)
@@ -201,8 +203,8 @@ func (h keyHandler) mayUnlock(limit string) error {
 	return h.requireUpgraded("unlocking")
 }
 
-// requireUpgraded returns an error if a live member is older than protocol.Layers, which introduced bans, grants and
-// unlocks. The feature is named in the error.
+// requireUpgraded returns an error if a live member lacks the protocol version protocol.Layers, which introduced bans,
+// grants and unlocks. The feature is named in the error.
 func (h keyHandler) requireUpgraded(feature string) error {
 	var older []string
 	for _, m := range h.cluster.View() {
@@ -220,8 +222,8 @@ func (h keyHandler) requireUpgraded(feature string) error {
 type resetTotals struct {
 	Keys     int   `json:"count"`            // how many keys had usage or a lockout
 	Unlocked int   `json:"unlocked"`         // how many keys had a lockout
-	Erased   int64 `json:"erased"`           // erased usage in tokens, hits or slots; a locked rate or window does not report any
-	Billed   bool  `json:"billed,omitempty"` // the limit has keep_usage, so its usage report now lacks the erased usage
+	Erased   int64 `json:"erased"`           // erased usage in tokens, hits or slots; only quotas report it for a key that is locked out
+	Billed   bool  `json:"billed,omitempty"` // usage was erased from a quota that is used for billing (keep_usage), so its report lacks it
 
 	Warnings []string `json:"warnings,omitempty"`
 
@@ -236,7 +238,7 @@ const maxAudited = 1000
 func (h keyHandler) applyResets(r *http.Request, checks []node.Check, total *resetTotals) []node.Answer {
 	set, limit := h.limits.Set(), checks[0].Limit
 	if rule := set.Resolve(limit, ""); rule != nil && rule.HasPlans() {
-		h.peek(r.Context(), checks) // fills in the plan that each bucket remembers
+		h.peek(r.Context(), checks) // sets the plan of each check to the one that its bucket has stored from the key's last check
 	}
 	// Ignore cancellation: an operation that was sent takes effect even if the caller disconnects, and must be audited.
 	// The limiter has its own timeout.
@@ -289,7 +291,7 @@ func mostRestricted(responses []node.Answer) *node.Answer {
 	return a
 }
 
-// respond sends the state of a key. The total is that of a reset or an unlock, and nil for a peek.
+// respond sends the state of a key. total has what a reset or an unlock has changed, and is nil for a peek.
 func (h keyHandler) respond(w http.ResponseWriter, r *http.Request, a *node.Answer, total *resetTotals) {
 	if a.Err != nil {
 		respondError(w, a.Err)
@@ -343,7 +345,7 @@ func (h keyHandler) resetOrUnlockAll(w http.ResponseWriter, r *http.Request, cos
 	})
 	failed := func(m members.Member) bool { return !m.Self && (m.State == members.Dead || !h.peers.Connected(m.Boot)) }
 	if errors.Is(err, usage.ErrLost) && !slices.ContainsFunc(h.cluster.View(), failed) {
-		err = nil // no node is down, so the lost keys cannot come back and need no reset
+		err = nil // keys were lost with a failed node, but no node is down that could bring them back
 	}
 	if err == nil && total.failed > 0 {
 		err = fmt.Errorf("the owners of %d keys did not respond", total.failed)
@@ -418,7 +420,8 @@ func (h keyHandler) aliasesInUse(ctx context.Context, id limits.ID, cost int64) 
 	if rule == nil {
 		return nil
 	}
-	if cost == bucket.Reset && rule.Limit.Billing().Keep > 0 { // each alias is billed separately, so reset only the key that was named
+	if cost == bucket.Reset && rule.Limit.Billing().Keep > 0 {
+		// In a quota used for billing, each spelling of a key has its own usage, so reset only the named one.
 		return nil
 	}
 	others := slices.DeleteFunc(h.clientPeeks(id), func(c node.Check) bool {
@@ -437,8 +440,8 @@ func (h keyHandler) aliasesInUse(ctx context.Context, id limits.ID, cost int64) 
 }
 
 // recordedKeys returns the keys under which a client's events or usage may have been recorded. It includes both the
-// plain key and its digest, since the limit's secret setting may have changed. With an empty or unknown limit, it
-// considers all limits.
+// plain key and its hash, since the limit's setting "secret", which hashes its keys, may have changed. With an empty or
+// unknown limit, it considers all limits.
 func recordedKeys(set *limits.Set, limit, key string) []string {
 	all := clientKeys(set, limits.ID{Limit: limit, Key: key})
 	if rule := set.Resolve(limit, ""); rule != nil {
@@ -464,7 +467,8 @@ func isMoreRestricted(a, b *node.Answer) bool {
 }
 
 // keyState returns the JSON response to a peek, a reset or an unlock: that of a check, plus the fields that only
-// operators get. The plan is the one named in the request. The total is nil for a peek.
+// operators get. The plan is the one named in the request. total has what a reset or an unlock has changed, and is nil
+// for a peek.
 func keyState(set *limits.Set, a *node.Answer, plan string, total *resetTotals) []byte {
 	b := request.AppendAnswer(nil, a, request.NewFigures(a))
 	b = b[:len(b)-1] // drop the closing brace, to append more fields
@@ -502,8 +506,9 @@ func keyState(set *limits.Set, a *node.Answer, plan string, total *resetTotals) 
 type keyDetails struct {
 	Ban       *Layer `json:"ban,omitempty"`
 	Grant     *Layer `json:"grant,omitempty"`
-	AnchorDay int    `json:"anchor_day,omitempty"` // the billing day that the key's callers named last
-	// PlanUnknown is set if the limit has plans, but nothing shows which plan this key's checks name.
+	AnchorDay int    `json:"anchor_day,omitempty"` // the day of the month on which the key's quota period begins, as last sent by its callers
+	// PlanUnknown is set if the limit has plans (named sets of parameters, such as "pro"), but nothing shows which of
+	// them this key's checks use.
 	PlanUnknown bool `json:"plan_unknown,omitempty"`
 
 	// The remaining fields are set only for a peek, not for a reset or an unlock.
@@ -522,7 +527,8 @@ type appliedRule struct {
 	Lockout    string    `json:"lockout,omitempty"`
 	Limit      Terms     `json:"limit"`
 	Override   *Override `json:"override,omitempty"`
-	// PlanFrom says where the plan comes from: override, request, or last_check if the bucket of a quota remembers it.
+	// PlanFrom says what selected the key's plan (its named set of parameters): "override", the operator's "request",
+	// or "last_check" if the bucket of a quota has stored it from the key's last check.
 	PlanFrom string `json:"plan_from,omitempty"`
 }
 
@@ -530,7 +536,7 @@ type appliedRule struct {
 // operator's request.
 func ruleOf(set *limits.Set, a *node.Answer, named string) *appliedRule {
 	limit, override := set.Find(limits.ID{Limit: a.Limit}), set.OverrideOf(a.Limit, a.Key)
-	if limit == nil { // Envoy rules are not in the registry
+	if limit == nil { // the limit is an Envoy rule, which the set does not contain
 		return nil
 	}
 	r := &appliedRule{
@@ -554,7 +560,8 @@ func ruleOf(set *limits.Set, a *node.Answer, named string) *appliedRule {
 	return r
 }
 
-// keyDetailsOf returns the ban, the grant and the billing state of the key in a response.
+// keyDetailsOf returns the ban, the grant of extra quota and the billing day of the key in a response, and whether its
+// plan is unknown.
 func keyDetailsOf(set *limits.Set, a *node.Answer) (c keyDetails) {
 	rule := set.Resolve(a.Limit, a.Key)
 	if rule == nil {
@@ -574,8 +581,9 @@ func keyDetailsOf(set *limits.Set, a *node.Answer) (c keyDetails) {
 	return c
 }
 
-// reservedFor returns how far into the future a rate limit with max_wait has already promised its tokens. Reservations
-// put the bucket into debt, so this is the part of ResetAfter that exceeds the time to fill an empty bucket.
+// reservedFor returns how far into the future a rate limit with max_wait has already promised its tokens. Such
+// reservations take the bucket below zero tokens, so this is the part of ResetAfter that exceeds the time to fill an
+// empty bucket.
 func reservedFor(set *limits.Set, a *node.Answer) time.Duration {
 	rule := set.Resolve(a.Limit, a.Key)
 	if rule == nil || a.ResetAfter <= a.LockedFor { // during a long lockout, ResetAfter is the lockout's end and not the refill time

@@ -31,15 +31,16 @@ type limitHandlers struct {
 // maxDropped is roughly how many removed settings a response lists. A deleted limit may have had a million overrides.
 const maxDropped = 100
 
-// An editResult describes the side effects of an edit, for the response.
+// An editResult describes the side effects of an edit of limits, for the response.
 type editResult struct {
 	changes  int      // how many changes the edit has made, for the audit log
 	Dropped  []string `json:"dropped,omitempty"` // settings that the edit has removed
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// editor returns a view of the registry through which a request edits id. An edit through it first checks the request's
-// If-Match and If-None-Match headers, and afterwards writes the audit log and fills in result.
+// editor returns a view of the registry of limits through which a request edits the limit or override id. An edit
+// through it first checks the request's If-Match and If-None-Match headers, and afterwards writes the audit log and
+// fills in result.
 func (h limitHandlers) editor(r *http.Request, id limits.ID, result *editResult) *limits.Registry {
 	return h.registry.If(unlessAbandoned(r, precondition(r, id))).Observed(func(changes []limits.Change) {
 		h.audit(r).Edited(changes)
@@ -196,8 +197,8 @@ func (h limitHandlers) apply(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// isolationWarnings returns a warning if this node is isolated, that is, has not reached its cluster. Otherwise it
-// returns nil.
+// isolationWarnings returns a warning for the operator if this node has not yet reached the rest of its cluster.
+// Otherwise it returns nil.
 func isolationWarnings(registry *limits.Registry) []string {
 	if !registry.Isolated() {
 		return nil
@@ -209,7 +210,8 @@ func isolationWarnings(registry *limits.Registry) []string {
 // finishEdit saves a successful edit to disk and returns true. If the edit has failed with err, or saving fails, it
 // sends the error response and returns false.
 func finishEdit(w http.ResponseWriter, registry *limits.Registry, err error) bool {
-	for _, text := range isolationWarnings(registry) { // as a header, since isolation may also explain an error such as an unknown limit
+	for _, text := range isolationWarnings(registry) {
+		// The warning is a header so that errors carry it too: a node cut off from its cluster may lack the limit.
 		w.Header().Set("X-RateLimit-Warning", text)
 	}
 	if err != nil {
@@ -338,7 +340,7 @@ type Diff struct {
 	Changed int `json:"changed"`
 	Deleted int `json:"deleted"`
 
-	Changes []Change `json:"changes"` // limits come first, so that many overrides cannot push a limit out
+	Changes []Change `json:"changes"` // at most maxChanges; limits come first, so that many overrides cannot displace one
 	Omitted int      `json:"omitted"` // how many changes are not listed
 }
 
@@ -425,12 +427,13 @@ func changePrefix(id limits.ID, c limits.Change) (prefix string) {
 	return prefix
 }
 
-// Conditional requests (RFC 9110) keep concurrent edits from overwriting each other. An ETag is a hash of the entries,
-// so it is the same on all nodes that have the same entries.
+// Conditional requests (RFC 9110) keep concurrent edits from overwriting each other. An ETag is a hash of the limits
+// and overrides that it covers, so it is the same on all nodes that agree on those.
 
 var errChanged = errors.New("the entry is not as If-Match or If-None-Match expects, so nothing was changed: read it again, and repeat the edit")
 
-// etagOf returns the ETag of some entries. It returns "" for a nil entry, which stands for one that does not exist.
+// etagOf returns the ETag of some entries (limits or overrides). It returns "" for a nil entry, which stands for one
+// that does not exist.
 func etagOf(entries iter.Seq[*limits.Entry]) string {
 	sum := xxhash.New()
 	text := json.NewEncoder(sum)
@@ -452,8 +455,8 @@ func tagOf(set *limits.Set, id limits.ID) string {
 	return etagOf(slices.Values([]*limits.Entry{set.Find(set.Locate(id))}))
 }
 
-// abandonAfter is how long an edit must have waited before a closed connection cancels it. Tools such as nc close their
-// half of the connection right after the request, and still expect the edit.
+// abandonAfter is how long an edit of limits must have waited for the cluster-wide lock before a closed connection
+// cancels it. Tools such as nc close their half of the connection right after the request, and still expect the edit.
 const abandonAfter = 5 * time.Second
 
 var errAbandoned = errors.New("nothing was changed, since the connection was closed while the edit waited for other nodes")

@@ -42,7 +42,7 @@ type Limit struct {
 // A Layer is a ban, or a grant of extra quota, for a key or a network.
 type Layer struct {
 	Key     string `json:"key"`
-	Amount  int64  `json:"amount,omitempty"`  // the extra tokens of a grant; 0 for a ban
+	Amount  int64  `json:"amount,omitempty"`  // the tokens that a grant adds to the key's quota; 0 for a ban
 	Expires string `json:"expires,omitempty"` // in RFC 3339; "" if it never expires
 	Changed string `json:"changed,omitempty"`
 	By      string `json:"by,omitempty"`
@@ -70,7 +70,7 @@ func (l *Limit) addBansAndGrants(set *limits.Set) {
 	}
 }
 
-// A Plan has the parameters of one tier of a limit.
+// A Plan is a named set of parameters of a limit, such as "free" or "pro", that a check or an override can select.
 type Plan struct {
 	Rate       string `json:"rate,omitempty" yaml:"rate,omitempty"`
 	Burst      *int64 `json:"burst,omitempty" yaml:"burst,omitempty"`
@@ -87,7 +87,8 @@ type Then struct {
 	AnchorDay int64  `json:"anchor_day,omitempty" yaml:"anchor_day,omitempty"`
 }
 
-// A Resumed is a temporary override that is hidden by a shorter one. It applies again when the shorter one expires.
+// A Resumed is a temporary override that does not apply now, because the same key has another one that expires sooner.
+// It applies again after that one has expired.
 type Resumed struct {
 	Then
 	Expires string `json:"expires"`
@@ -105,8 +106,8 @@ type Terms struct {
 	Burst     *int64 `json:"burst,omitempty" yaml:"burst,omitempty"` // nil if unlimited, or if there is no rate
 	Unlimited bool   `json:"unlimited,omitempty" yaml:"unlimited,omitempty"`
 
-	// The other kinds of limits have these parameters instead of Rate and Burst. An override inherits Timezone and Hold
-	// from its limit.
+	// Quotas, concurrency limits and sliding windows have these parameters instead of Rate and Burst. An override
+	// inherits Timezone and Hold from its limit.
 	Quota      string `json:"quota,omitempty" yaml:"quota,omitempty"`
 	Timezone   string `json:"timezone,omitempty" yaml:"timezone,omitempty"`
 	Concurrent int64  `json:"concurrent,omitempty" yaml:"concurrent,omitempty"`
@@ -117,16 +118,16 @@ type Terms struct {
 	AnchorDay int64  `json:"anchor_day,omitempty" yaml:"anchor_day,omitempty"`
 	Expires   string `json:"expires,omitempty" yaml:"expires,omitempty"` // when a temporary override ends, in RFC 3339
 	Then      *Then  `json:"then,omitempty" yaml:"then,omitempty"`
-	Expired   bool   `json:"expired,omitempty" yaml:"-"` // by this node's clock; an expired override stays listed only if it is from the limits file
-	// Resumes lists longer temporary overrides of the same key. After Expires they apply in this order, and after them
-	// Then applies.
+	Expired   bool   `json:"expired,omitempty" yaml:"-"` // Expires has passed by this node's clock; such an override stays listed only if it is from the limits file
+	// Resumes lists longer temporary overrides of the same key. Once this override has expired, they apply in this
+	// order, followed by the permanent override in the field Then.
 	Resumes *[]Resumed `json:"resumes,omitempty" yaml:"-"`
 
 	Version uint64 `json:"version" yaml:"-"`           // orders edits: the highest version wins; 0 if never edited
 	Origin  string `json:"origin" yaml:"-"`            // where the entry comes from: built-in, file or command
 	Node    string `json:"node,omitempty" yaml:"-"`    // id of the node where the last edit was made
 	Changed string `json:"changed,omitempty" yaml:"-"` // time of the last edit, by the clock of Node
-	By      string `json:"by,omitempty" yaml:"-"`      // name of the token that made the last edit; "" without a token
+	By      string `json:"by,omitempty" yaml:"-"`      // name of the access token that made the last edit; "" without a token
 }
 
 // termsOf converts the fields that limits and overrides share from their stored form to that of the API.
@@ -232,8 +233,8 @@ func withoutReadOnly(body []byte) []byte {
 }
 
 // stripObject removes the read-only fields from the JSON of a limits file, a limit or an override. It also reports
-// whether it found "origin" at any level. It does not descend into plans, since a user may name a plan like a read-only
-// field. It keeps the order of fields and any duplicates, so that the parser can report those.
+// whether it found "origin" at any level. It does not descend into the field "plans", since a user may name a plan like
+// a read-only field. It keeps the order of fields and any duplicates, so that the parser can report those.
 func stripObject(object []byte) (stripped []byte, found bool) {
 	d := json.NewDecoder(bytes.NewReader(object))
 	if open, _ := d.Token(); open != json.Delim('{') {

@@ -56,8 +56,9 @@ func wouldDropFields(set *limits.Set, id limits.ID) error {
 	return dropError("set", fieldsUnknownToOldCLI(set.Find(set.Locate(id))), "")
 }
 
-// wouldDropThresholds returns an error if the CLI of v0.3.0 edits a limit with notify_at, the only field that it does
-// not know. Later CLIs are recognized by their If-Match or If-None-Match header.
+// wouldDropThresholds returns an error if the CLI of v0.3.0 edits a limit that has notify_at (the usage thresholds of a
+// quota). That is the only field which this CLI does not know, and would drop. Later CLIs are recognized by their
+// If-Match or If-None-Match header.
 func wouldDropThresholds(r *http.Request, set *limits.Set, id limits.ID) error {
 	e := set.Find(id)
 	fromOldCLI := r.UserAgent() == "tokenring" && rejectPreconditions(r) == nil

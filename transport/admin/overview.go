@@ -30,7 +30,8 @@ type Reports interface {
 }
 
 // An Overview is the response to GET /v1/overview: the statistics of all nodes for the last 15 minutes, which the admin
-// page shows. Its time series have one value per step, with the newest last. The newest step is still in progress.
+// page shows. Its time series have one value per step (an interval of StepS seconds), with the newest last. The newest
+// step is still in progress.
 type Overview struct {
 	Node       string           `json:"node"`   // the id of the responding node
 	StepS      int              `json:"step_s"` // the length of one step of a time series, in seconds
@@ -39,15 +40,15 @@ type Overview struct {
 	Total      report.Limit     `json:"total"`            // the checks of all limits together; its name is empty
 	Limits     []LimitFigures   `json:"limits"`           // the limits with the most checks first
 	MoreLimits int              `json:"more_limits"`      // how many limits are not listed in Limits
-	Median     []float64        `json:"median_s"`         // p50 of the decision latency in seconds, per step; 0 for a step without decisions
-	Slowest    []float64        `json:"percentile_99_s"`  // p99 of the decision latency in seconds, per step
+	Median     []float64        `json:"median_s"`         // p50 of the decision latency in seconds, per interval of StepS; 0 if it had no decisions
+	Slowest    []float64        `json:"percentile_99_s"`  // p99 of the decision latency in seconds, per interval of StepS
 	Denied     []node.DeniedKey `json:"denied"`           // the keys that were denied most
 	Events     []ClusterEvent   `json:"events"`           // log messages of the nodes, the newest first
 	Missing    []Missing        `json:"missing,omitzero"` // nodes that sent no report, so that this overview lacks their statistics
 
 	Cluster      string           `json:"cluster"`       // the name of the cluster
 	Redis        bool             `json:"redis"`         // the buckets are in Redis, and no node owns any
-	ShadowDenied []node.DeniedKey `json:"shadow_denied"` // the keys with the most shadow denials
+	ShadowDenied []node.DeniedKey `json:"shadow_denied"` // the keys that limits in shadow mode (not enforced) would have denied most
 
 	BrokenLinks []report.BrokenLink `json:"broken_links,omitempty"`
 	SlowMembers []report.SlowMember `json:"slow_members,omitempty"`
@@ -56,19 +57,19 @@ type Overview struct {
 // NodeFigures are the statistics of one node. If the node has sent no report, only Member and SilentS are set.
 type NodeFigures struct {
 	Member
-	Told    bool    `json:"told"`               // the node has sent its report
-	SilentS int     `json:"silent_s,omitempty"` // for how many seconds the responding node has got no report from it
-	Checks  int     `json:"checks"`             // how many checks clients sent to the node in the last complete step
+	Told    bool    `json:"told"`               // the node has sent its statistics to the responding node
+	SilentS int     `json:"silent_s,omitempty"` // for how many seconds requests for this node's statistics have been failing
+	Checks  int     `json:"checks"`             // how many checks clients sent to the node in the last complete interval of Overview.StepS seconds
 	Version string  `json:"version,omitempty"`
 	UpS     int64   `json:"up_s"`
-	Copied  int     `json:"copied"` // how many of its partitions have a complete replica
+	Copied  int     `json:"copied"` // how many of the node's partitions have a complete replica
 	LagS    float64 `json:"lag_s"`  // replication lag in seconds
-	Keys    int     `json:"keys"`   // how many buckets it owns
-	Copies  int     `json:"copies"` // how many buckets it keeps as replicas for other nodes
+	Keys    int     `json:"keys"`   // how many buckets the node owns
+	Copies  int     `json:"copies"` // how many buckets the node keeps as replicas for other nodes
 	Memory  int64   `json:"memory"` // RAM in use, in bytes
 	Cores   float64 `json:"cores"`  // CPU cores in use
 
-	WithoutZoneCopy int  `json:"without_zone_copy,omitempty"` // how many of its partitions lack a replica in another zone
+	WithoutZoneCopy int  `json:"without_zone_copy,omitempty"` // how many of the node's partitions lack a replica in another zone
 	BelowMinNodes   bool `json:"below_min_nodes,omitempty"`
 }
 
@@ -125,8 +126,9 @@ type Missing struct {
 // maxShown is the maximum length of each list of limits, keys and events in an overview.
 const maxShown = 50
 
-// A reportCollector fetches the reports of all nodes, and serves the routes that are based on them. It caches the
-// overview for overviewTTL, so that many viewers cause no more peer requests than one. The doctor bypasses the cache.
+// A reportCollector fetches the status reports of all nodes, and serves the routes that are based on them. It caches
+// the overview for overviewTTL, so that many viewers cause no more peer requests than one. The health checks of GET
+// /v1/doctor bypass the cache.
 type reportCollector struct {
 	config Config
 	group  singleflight.Group
@@ -134,7 +136,7 @@ type reportCollector struct {
 
 	// These fields need no lock: only collect uses them, and group lets only one collect run at a time.
 	silentSince map[string]time.Time    // by node id, since when its reports have been missing
-	set         *limits.Set             // the limits from which cached was computed
+	set         *limits.Set             // the limits from which the field cached was computed
 	cached      map[string]*cachedLimit // by limit name
 }
 
@@ -142,7 +144,7 @@ type reportCollector struct {
 type timedOverview struct {
 	Overview
 	at          time.Time
-	doctorFacts doctorFacts // what the doctor needs from the same reports
+	doctorFacts doctorFacts // what the health checks of GET /v1/doctor need from the same status reports
 }
 
 const overviewTTL = 2 * time.Second
@@ -173,7 +175,7 @@ func (o *reportCollector) refresh() *timedOverview {
 	return result.(*timedOverview)
 }
 
-// A nodeReport is the report of one node, or the error that fetching it returned.
+// A nodeReport is the status report (statistics and problems) of one node, or the error that fetching it returned.
 type nodeReport struct {
 	node string
 	report.Report
@@ -207,7 +209,7 @@ func missing(all []nodeReport) []Missing {
 	return list
 }
 
-// collect adds up the reports of all nodes, and derives the advice from them.
+// collect adds up the statistics of all nodes, and derives advice for operators from them.
 func (o *reportCollector) collect(ctx context.Context, all []nodeReport) Overview {
 	v := Overview{
 		Node: all[0].node, StepS: int(report.Step.Seconds()), Missing: missing(all), Cluster: o.config.ClusterName, Redis: o.config.Redis,
@@ -244,7 +246,7 @@ func (o *reportCollector) collect(ctx context.Context, all []nodeReport) Overvie
 	v.Nodes = o.nodes(all)
 	v.SlowMembers = slowMembers(all)
 	advice := slices.Concat(o.adviseOnDormant(), advise(all, v.Nodes, v.Redis), o.adviseOnGaps(ctx, false))
-	v.Advice = append([]Advice{}, advice...) // never null, since the page iterates over it
+	v.Advice = append([]Advice{}, advice...) // never null in JSON, since the admin page iterates over it
 	sortAdvice(v.Advice)
 	if len(v.ShadowDenied) > 0 || slices.ContainsFunc(v.Limits, func(l LimitFigures) bool { return l.Shadow }) {
 		(*adviser)(&v.Advice).onMissingShadowDenials(withoutShadow(all))
@@ -260,7 +262,9 @@ func (o *reportCollector) limits(checks map[string]*report.Limit) (shown []Limit
 		for i := range l.Allowed {
 			sums[name] += l.Allowed[i] + l.Denied[i]
 		}
-		sums[name] = max(sums[name]+sum(l.DeniedByOther), sum(l.ShadowDenied)) // older nodes count a check of several limits under only one of them
+		// Older nodes count a check of several limits under only one of them, so the sum can be too low. It is at least
+		// the number of checks that this limit would have denied if it were not in shadow mode.
+		sums[name] = max(sums[name]+sum(l.DeniedByOther), sum(l.ShadowDenied))
 	}
 	names := slices.Collect(maps.Keys(checks))
 	for name := range set.Names() {
@@ -437,7 +441,8 @@ func addEvents(all []ClusterEvent, from string, events []report.Event) []Cluster
 	return all
 }
 
-// topKeys returns the keys with the most denials, and those with the most shadow denials, over all nodes.
+// topKeys returns the keys with the most denials, and those that limits in shadow mode (counted but not enforced) would
+// have denied most, over all nodes.
 func topKeys(all []nodeReport) (denied, shadowDenied []node.DeniedKey) {
 	for _, t := range all {
 		denied = append(denied, t.Denied...)
@@ -446,7 +451,8 @@ func topKeys(all []nodeReport) (denied, shadowDenied []node.DeniedKey) {
 	return mostDenied(denied), mostDenied(shadowDenied)
 }
 
-// withoutShadow returns the nodes that sent a report, but are too old to report shadow denials.
+// withoutShadow returns the nodes that sent a report, but whose release does not report the checks that a limit in
+// shadow mode (counted but not enforced) would have denied.
 func withoutShadow(all []nodeReport) (nodes []string) {
 	for _, t := range all {
 		if t.err == nil && t.ShadowDenied == nil {
@@ -476,8 +482,9 @@ type Top struct {
 	Keys    []node.DeniedKey `json:"keys"`
 	Missing []Missing        `json:"missing,omitzero"` // nodes whose denials are not included
 
-	ShadowKeys []node.DeniedKey `json:"shadow_keys"` // the keys that the limit would have denied most without shadow mode
-	// ShadowMissing lists the nodes that are too old to report shadow denials, if the limit may have any.
+	ShadowKeys []node.DeniedKey `json:"shadow_keys"` // the keys that the limit would have denied most if it were enforced, and not in shadow mode
+	// ShadowMissing lists the nodes whose release is too old to contribute to ShadowKeys. It is set only if the limit
+	// is in shadow mode (counted but not enforced), or ShadowKeys is not empty.
 	ShadowMissing []string `json:"shadow_missing,omitempty"`
 }
 

@@ -54,11 +54,11 @@ type UsageInterval struct {
 	Partitions int          `json:"partitions"`
 	Node       string       `json:"node,omitempty"`
 
-	ID          string    `json:"id,omitempty"` // set for a lasting gap, which makes the report incomplete unless an operator accepts it
+	ID          string    `json:"id,omitempty"` // set if the gap makes the report incomplete until an operator accepts the possible loss
 	Accepted    bool      `json:"accepted,omitempty"`
 	AcceptedAt  time.Time `json:"accepted_at,omitzero"`
-	AcceptedBy  string    `json:"accepted_by,omitempty"`  // the name of the token that accepted the gap
-	AcceptedFor string    `json:"accepted_for,omitempty"` // the operator's reason for accepting the gap
+	AcceptedBy  string    `json:"accepted_by,omitempty"`  // the name of the access token with which an operator accepted the possible loss
+	AcceptedFor string    `json:"accepted_for,omitempty"` // the operator's reason for accepting that usage may be missing
 }
 
 func intervalsOf(all []usage.Interval) []UsageInterval {
@@ -69,7 +69,8 @@ func intervalsOf(all []usage.Interval) []UsageInterval {
 	return shown
 }
 
-// intervalOf converts a gap to the form of the API. It rounds the start down and the end up to whole seconds.
+// intervalOf converts a time span in which usage may be missing to the form of the API. It rounds the start down and
+// the end up to whole seconds.
 func intervalOf(in usage.Interval) UsageInterval {
 	second := func(t int64) time.Time { return time.Unix(0, t).Truncate(time.Second).UTC() }
 	shown := UsageInterval{Reason: in.Reason, From: second(in.From), Partitions: in.Partitions, Node: in.Node, ID: in.ID}
@@ -89,10 +90,11 @@ type KeyUsage struct {
 	Used        int64  `json:"used"`
 	PeriodStart string `json:"period_start"`
 	PeriodEnd   string `json:"period_end"`
-	Plan        string `json:"plan"` // the last plan that applied in the period
-	// Quota is the last quota that applied in the period, including a grant, or -1 for unlimited. If the quota was
-	// lowered during the period, it is at least the usage that the former quota had covered. It is 0 if a node of an
-	// older release owns the key. With the query parameter "above", it is the quota that applies now.
+	Plan        string `json:"plan"` // the last plan (named set of parameters, such as "pro") that applied in the period
+	// Quota is the last quota that applied in the period, including extra quota that an operator has granted, or -1 for
+	// unlimited. If the quota was lowered during the period, it is at least the usage that the former quota had
+	// covered. It is 0 if a node of an older release owns the key. With the query parameter "above", it is the quota
+	// that applies now.
 	Quota   int64 `json:"quota"`
 	Overage int64 `json:"overage"` // the part of Used that exceeded the quota in force at the time
 }
@@ -114,7 +116,7 @@ func (h usageHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		respondError(w, err)
 		return
 	}
-	if key != "" { // filter only the rows: keeping the gaps of all keys never marks a report complete by mistake
+	if key != "" { // filter only the rows, so that usage missing for any key still marks the report as incomplete
 		keys := recordedKeys(h.limits.Set(), q.Limit, key)
 		page.Rows = slices.DeleteFunc(page.Rows, func(row bucket.KeyUsage) bool { return !slices.Contains(keys, row.Key) })
 	}
@@ -268,12 +270,13 @@ type GapList struct {
 	Gaps []OpenGap `json:"gaps"`
 }
 
-// An OpenGap is a gap that makes the usage reports of some limits incomplete, and that no operator has accepted.
+// An OpenGap is a time span for which the usage reports of some limits may lack checks. It marks those reports as
+// incomplete, since no operator has accepted the possible loss.
 type OpenGap struct {
 	UsageInterval
 	Limits  []string `json:"limits"`
 	Message string   `json:"message"` // describes which usage may be missing
-	Remedy  string   `json:"remedy"`  // what an operator can do to close the gap
+	Remedy  string   `json:"remedy"`  // what an operator can do to make the usage reports complete again
 }
 
 type gapHandler struct {
@@ -300,7 +303,8 @@ func (h gapHandler) list(w http.ResponseWriter, r *http.Request) {
 	respond(w, http.StatusOK, list)
 }
 
-// accept records that an operator accepts a gap, so that it no longer makes reports incomplete.
+// accept records that an operator accepts a gap (a time span in which usage may be missing), so that it no longer marks
+// usage reports as incomplete.
 func (h gapHandler) accept(w http.ResponseWriter, r *http.Request) {
 	id := r.PathValue("id")
 	reason, err := readReason(w, r)
@@ -312,8 +316,9 @@ func (h gapHandler) accept(w http.ResponseWriter, r *http.Request) {
 		gap, err = h.gaps.Accept(r.Context(), id, h.author(r), reason)
 	}
 	shown := intervalOf(gap)
-	// Audit only if the acceptance in force matches this request, since an earlier acceptance is never replaced. Audit
-	// even if err is set: an acceptance that could not be saved to disk is still in force.
+	// If an operator has accepted this possible loss of usage before, that acceptance stays. So audit only if the one
+	// in force matches this request. Audit even if err is set: an acceptance that could not be saved to disk is still
+	// in force.
 	if shown.Accepted && shown.AcceptedBy == h.author(r) && shown.AcceptedFor == strings.TrimSpace(reason) {
 		h.audit(r).GapAccepted(id, string(gap.Reason), gap.Node, shown.From, *shown.To, shown.AcceptedFor)
 	}
@@ -324,7 +329,7 @@ func (h gapHandler) accept(w http.ResponseWriter, r *http.Request) {
 	respond(w, http.StatusOK, shown)
 }
 
-// maxAcceptance is the maximum size in bytes of the body that accepts a gap.
+// maxAcceptance is the maximum size in bytes of the body of PUT /v1/gaps/{id}/accepted.
 const maxAcceptance = 4 << 10
 
 func readReason(w http.ResponseWriter, r *http.Request) (string, error) {
@@ -341,7 +346,7 @@ func readReason(w http.ResponseWriter, r *http.Request) (string, error) {
 		return "", errNoReason
 	}
 	for field := range body {
-		if field != "reason" { // an ignored field might have requested a dry run, and an acceptance cannot be undone
+		if field != "reason" { // an unknown field might ask for a dry run, and this request cannot be undone
 			return "", fmt.Errorf("unknown field %.64q: expected only reason", field)
 		}
 	}

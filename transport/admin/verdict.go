@@ -16,8 +16,8 @@ import (
 	"github.com/tokenring/tokenring/transport/request"
 )
 
-// A verdict says what the next check of a key would get, and how to change that. The node words it, and the CLI and the
-// admin page only print it.
+// A verdict says what the next check of a key would get, and how to change that. The node composes the text, and the
+// CLI and the admin page only print it.
 type verdict struct {
 	State keyStatus `json:"state"`
 	// Summary is a sentence without its full stop. If Until is set, clients append "until" and that time in the
@@ -36,7 +36,7 @@ const (
 	keyAllowed      keyStatus = "allowed"
 	keyShadowDenied keyStatus = "shadow_denied"
 	keyNearQuota    keyStatus = "near_quota"
-	keyPartlyDenied keyStatus = "partly_denied" // denied for some costs or plans; only in a lookup over all limits
+	keyPartlyDenied keyStatus = "partly_denied" // only checks with a certain cost or plan are denied; only in a lookup over all limits
 	keyUnknown      keyStatus = "unknown"
 	keyExhausted    keyStatus = "exhausted"
 	keyLocked       keyStatus = "locked"
@@ -68,7 +68,8 @@ func (v *verdict) compare(other *verdict) int {
 // nearPercent is the percentage of its quota that a key must have used to get the status keyNearQuota.
 const nearPercent = 80
 
-// A verdictBuilder derives the verdict for a key from the response to a peek.
+// A verdictBuilder describes for operators whether a key's next check would be allowed, based on the response to a
+// peek.
 type verdictBuilder struct {
 	*node.Answer
 	keyDetails
@@ -84,7 +85,7 @@ func verdictOf(set *limits.Set, a *node.Answer) *verdict {
 	return b.runnable(v)
 }
 
-// runnable removes the commands from v if the key contains a NUL byte, which no command line can pass.
+// runnable removes the suggested CLI commands from v if the key contains a NUL byte, which no command line can pass.
 func (b verdictBuilder) runnable(v *verdict) *verdict {
 	if strings.ContainsRune(b.Key, 0) {
 		v.Commands, v.Effect = nil, ""
@@ -92,7 +93,8 @@ func (b verdictBuilder) runnable(v *verdict) *verdict {
 	return v
 }
 
-// enforced returns the verdict without regard to shadow mode.
+// enforced describes what the key's next check would get if the limit is enforced, even if it is in shadow mode, which
+// only counts.
 func (b verdictBuilder) enforced() *verdict {
 	switch {
 	case b.BannedFor != 0:
@@ -125,8 +127,8 @@ func (b verdictBuilder) isNearQuota() bool {
 	return b.takesGrants() && !b.Shadow && b.usedPercent() >= nearPercent
 }
 
-// takesGrants reports whether the limit is a quota from the registry. An Envoy rule can also be a quota, but cannot
-// have grants.
+// takesGrants reports whether operators can grant a key extra quota in this limit. The limit must be a quota, and not
+// one that an Envoy rule defines.
 func (b verdictBuilder) takesGrants() bool {
 	return b.Kind == node.Quota && b.set.Resolve(b.Limit, "") != nil
 }
@@ -187,7 +189,8 @@ func (b verdictBuilder) blocked() *verdict {
 
 func (b verdictBuilder) locked() *verdict {
 	v := &verdict{State: keyLocked, Summary: "Locked out of " + b.Limit, Until: timeAfter(b.LockedFor), Effect: "To end the lockout"}
-	if b.takesGrants() && b.Used >= b.Burst { // without a grant, the next check would lock the key again
+	if b.takesGrants() && b.Used >= b.Burst {
+		// The quota is used up, so without extra quota the next check would lock the key out again.
 		b.offerGrant(v, 1)
 		v.Effect += ", and end the lockout"
 	}
@@ -214,15 +217,15 @@ func (b verdictBuilder) exhausted() *verdict {
 	if b.PlanUnknown {
 		v.Summary = "Unless its checks name a plan: " + strings.ToLower(v.Summary[:1]) + v.Summary[1:]
 	}
-	if b.takesGrants() { // offer a grant instead of a reset, which would erase billed usage
+	if b.takesGrants() { // suggest extra quota instead of a reset, which would erase usage that may be invoiced
 		b.offerGrant(v, 1)
 	}
 	return v
 }
 
-// offerGrant sets the command of v to a grant. The amount covers the usage beyond the quota, plus a tenth of the quota
-// or the cost, whichever is larger. A new grant replaces the existing one, so it includes the existing amount and lasts
-// at least as long.
+// offerGrant makes v suggest the CLI command that grants the key extra quota. The amount covers the usage beyond the
+// quota, plus a tenth of the quota or the cost, whichever is larger. A new grant replaces the existing one, so it
+// includes the existing amount and lasts at least as long.
 func (b verdictBuilder) offerGrant(v *verdict, cost int64) {
 	var granted int64
 	var ends time.Time
@@ -264,18 +267,18 @@ func resetTime(a *node.Answer) time.Time {
 // timeAfter returns the time d from now, rounded to a second.
 func timeAfter(d time.Duration) time.Time { return time.Now().Add(d).Round(time.Second).UTC() }
 
-// A peek shows what a check would get that costs one token, and has the plan that the bucket remembers. So a key can
-// seem allowed although its real checks are denied, because they cost more than is left or name a plan that allows
-// nothing. The key's recent denial events reveal those costs and plans.
+// A peek shows the result of a check that costs one token, under the plan (named set of parameters) that the bucket has
+// stored. So a key can seem allowed although its real checks are denied, because they cost more than is left or name a
+// plan that allows nothing. The key's recent denial events reveal those costs and plans.
 
-// A verdict considers only denials up to this age, and at most this many.
+// partialDenial considers only a key's denials up to this age, and at most this many.
 const (
 	recentDenialAge  = time.Hour
 	maxRecentDenials = 20
 )
 
-// partialDenial looks for a recent denial of the key whose check would still be denied now. It returns the verdict for
-// the latest one, or nil.
+// partialDenial looks for a recent denial of the key whose check would still be denied now. It describes the latest
+// such denial for operators, or returns nil if there is none.
 func (h keyHandler) partialDenial(ctx context.Context, set *limits.Set, key string) *verdict {
 	if h.feed == nil {
 		return nil

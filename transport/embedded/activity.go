@@ -11,15 +11,15 @@ import (
 	"github.com/tokenring/tokenring/transport/internal/traffic"
 )
 
-// activity groups what a node records for operators. It implements [node.Observer], and passes the results of checks
-// on to the event feed and the traffic sample.
+// activity groups what a node records for operators. It implements [node.Observer], and passes the results of checks on
+// to the feed of recent events, such as denials, and to the sample of checks from which limits are suggested.
 type activity struct {
 	events     *events.Log        // the feed of denials, lockouts and reached quota thresholds
 	traffic    *traffic.Sampler   // the sample of checks on which `tokenring limits suggest` is based
 	handshakes *handshake.Monitor // records failed TLS handshakes
 
 	survey *survey.Cluster                        // sends requests to all members, to collect what each has recorded
-	setups *survey.Topic[struct{}, checkup.Setup] // collects the members' settings for `tokenring doctor`
+	setups *survey.Topic[struct{}, checkup.Setup] // collects the members' settings for the health checks of `tokenring doctor`
 }
 
 func (n *Node) newActivity(incarnation uint64) *activity {
@@ -50,7 +50,8 @@ func (n *Node) newActivity(incarnation uint64) *activity {
 	}
 }
 
-// activityBytes returns how much of Config.MaxMemory the event feed or the traffic sample may each use, up to a ceiling.
+// activityBytes returns how much of Config.MaxMemory the feed of recent events and the sample of recent checks may each
+// use, up to a ceiling.
 func activityBytes(maxMemory, ceiling int64) int64 {
 	if maxMemory == 0 {
 		return ceiling
@@ -58,8 +59,8 @@ func activityBytes(maxMemory, ceiling int64) int64 {
 	return min(max(maxMemory, MinMemory)/32, ceiling)
 }
 
-// parametersOf returns the parameters of a named limit or an Envoy rule, ignoring overrides. For any other name, such as
-// that of an inline limit, it returns the zero value.
+// parametersOf returns the parameters of a named limit or an Envoy rule, ignoring overrides. For any other name, such
+// as that of an inline limit (whose parameters come with each check), it returns the zero value.
 func (n *Node) parametersOf(limit string) bucket.Limit {
 	if rule := n.limits.Set().Resolve(limit, ""); rule != nil {
 		return rule.Limit

@@ -244,7 +244,8 @@ func storeBytes(maxMemory int64) int64 {
 	return max((maxMemory-MinMemory)/5*3, max(maxMemory, MinMemory)/8)
 }
 
-// localPolicyBytes returns how much of Config.MaxMemory the buckets of the failure policy "local" may use.
+// localPolicyBytes returns how much of Config.MaxMemory the failure policy "local" may use for the buckets with which
+// this node decides checks while their owner is unreachable.
 func localPolicyBytes(maxMemory int64) int64 { return storeBytes(maxMemory) / 16 }
 
 // onLimits passes a new set of limits to the parts that depend on it.
@@ -267,8 +268,8 @@ func (n *Node) onView(v members.View) {
 	n.updateGRPCHealth()
 }
 
-// onState passes a new state of the backend to the parts that depend on it. The state says whether this node is active,
-// and which other nodes it should be connected to.
+// onState passes a new state of the backend to the parts that depend on it. The state says whether this node has
+// finished joining, and which other nodes it should be connected to.
 func (n *Node) onState(s replication.State) {
 	if s.Active {
 		if n.redis != nil {
@@ -278,13 +279,15 @@ func (n *Node) onState(s replication.State) {
 	}
 	var peers []node.Peer
 	for _, m := range s.Peers {
-		// A node that started isolated (a "guest") opens no connection until another node has connected to it. Otherwise
-		// the others could learn that it owns partitions, but be unable to forward checks to it.
+		// A node that started without reaching any seed (a "guest") opens no connection until another node has
+		// connected to it. Otherwise the others could learn that it owns partitions, but be unable to forward checks to
+		// it.
 		if m.Addr != "" && !n.members.Guest() {
 			peers = append(peers, node.Peer{ID: m.ID, Boot: m.Boot, Addr: m.Addr})
 		}
 	}
-	// The pool is updated first, so that it is already connecting to a new node when the first check is routed there.
+	// The connection pool is updated first, so that it is already connecting to a new node when the first check is
+	// routed there.
 	n.pool.SetPeers(peers)
 	n.core.SetPeers(peers, s.Nodes)
 	n.core.SetBelowMinNodes(s.BelowMinNodes, s.HealthyNodes)
@@ -305,8 +308,9 @@ func (n *Node) envoyNotReady() string {
 	return n.envoy.NotReady()
 }
 
-// editTime returns the current time for dating and expiring limit edits. That is the cluster's corrected clock, once the
-// node is ready. Before then it is the system clock, because the corrected one may still show a time restored from disk.
+// editTime returns the current time for dating and expiring limit edits. Once the node is ready, it reads the bucket
+// store's clock, which the cluster corrects for clock skew. Before then it reads the system clock, because the store's
+// clock may still show a time restored from disk.
 func (n *Node) editTime() time.Time {
 	if n.Ready() != "" {
 		return time.Now()
@@ -315,7 +319,8 @@ func (n *Node) editTime() time.Time {
 }
 
 // evictedLimitName returns the name under which operators know the limit of some evicted buckets. The store uses
-// internal names for inline limits, for the Redis command CL.THROTTLE and for Envoy rules.
+// internal names for inline limits (whose parameters come with each check), for the Redis command CL.THROTTLE and for
+// Envoy rules.
 func (n *Node) evictedLimitName(l bucket.Loss) (name string, ok bool) {
 	switch {
 	case limits.ValidName(l.Name):

@@ -40,8 +40,9 @@ type backend interface {
 
 	// The lifecycle methods follow, in the order in which a node calls them.
 
-	// newUsageLister adds the backend's data sources to c, and builds the lister of usage reports. It also returns the
-	// reader that serves other nodes' reports, or nil if they need nothing from this node.
+	// newUsageLister adds the backend's data sources to c, and builds the lister that reports what each key has used of
+	// a quota. It also returns the reader that gives this node's part of that usage to other nodes, or nil if they need
+	// nothing from this node.
 	newUsageLister(c usage.Config) (*usage.Lister, peer.UsageReader)
 	// Start is called before the node serves any port.
 	Start()
@@ -61,7 +62,7 @@ type backend interface {
 // backendParts has the values with which a backend configures the other parts of a node.
 type backendParts struct {
 	store         node.Store // decides the checks that this node does not forward
-	redisFallback node.Store // serves the failure policy "redis"; nil if that policy is not available
+	redisFallback node.Store // decides checks whose owner is unreachable, for the failure policy "redis"; nil if not available
 	inRedis       bool       // makes the admin API report that the buckets are in Redis
 
 	// Only the cluster backend sets the fields below.
@@ -70,7 +71,7 @@ type backendParts struct {
 	replicationSender   peer.Teller      // sends replication traffic to other nodes
 	replicationReceiver peer.Hearer      // receives replication traffic from other nodes
 	persistence         persist.Buckets  // saves the buckets in the data directory
-	volatile            *volatile.Warner // nil if there is a data directory
+	volatile            *volatile.Warner // warns that long-lived usage is only in memory; nil if there is a data directory
 }
 
 // newBackend builds the backend that Config.Backend names.
@@ -175,8 +176,8 @@ func (b *clusterBackend) newUsageLister(c usage.Config) (*usage.Lister, peer.Usa
 	return usage.NewLister(c), reader
 }
 
-// usageGaps returns the reasons why a usage report may lack allowed checks. A node that has reached none of its seeds
-// adds one more, because it cannot see the usage in the rest of the cluster.
+// usageGaps returns the time spans in which a usage report may lack allowed checks, each with its reason. A node that
+// has reached none of its seeds adds that as a reason, because it cannot see the usage in the rest of the cluster.
 func (b *clusterBackend) usageGaps(ctx context.Context, s usage.Scope) []usage.Interval {
 	gaps := b.Gaps(ctx, s)
 	if b.node.members.Alone() {
@@ -198,7 +199,7 @@ func (b *clusterBackend) Leave(ctx context.Context) error {
 		return nil // the buckets will be saved in the data directory
 	}
 	if b.handoverError() != nil {
-		return nil // other nodes exist, and Close reports what they have not received
+		return nil // this is not the last node: Close reports the buckets that the others have not received
 	}
 	if used := n.buckets.InUse(); used > 0 {
 		n.log.Warn("this is the last node, and no other takes over its buckets: without --data their usage is lost", "buckets", used)
@@ -233,7 +234,7 @@ func (b *clusterBackend) handoverError() error {
 type redisBackend struct {
 	node        *Node
 	incarnation uint64
-	gaps        *redisgaps.Tracker // set by newUsageLister
+	gaps        *redisgaps.Tracker // tracks when usage reports may lack checks; set by newUsageLister
 
 	mu    sync.Mutex    // guards state
 	state members.State // the membership state of this node
@@ -247,7 +248,8 @@ func newRedisBackend(n *Node, incarnation uint64) (backend, backendParts, error)
 	return &redisBackend{node: n, incarnation: incarnation}, backendParts{store: store, inRedis: true}, nil
 }
 
-// SetView makes the node active as soon as gossip permits it, because there are no partitions to wait for.
+// SetView receives a new member list. The node finishes joining as soon as gossip permits it, because with Redis it has
+// no partitions to take over first.
 func (b *redisBackend) SetView(v members.View) {
 	state := replication.State{Active: v.Self().Cleared}
 	for _, m := range v {
@@ -314,7 +316,8 @@ func (b *redisBackend) extendIdleKeys(ctx context.Context) {
 	extender.Run(ctx)
 }
 
-// Goodbye records in Redis and with the other members which usage this node has failed to write, if any.
+// Goodbye is called at shutdown. If this node has allowed checks whose usage it could not write to Redis, it reports
+// that to Redis and to the other members, so that usage reports show that they are incomplete.
 func (b *redisBackend) Goodbye(ctx context.Context) error {
 	b.gaps.Stop(ctx)
 	return nil

@@ -113,8 +113,8 @@ type Config struct {
 	// MaxConns is the maximum number of open connections to the HTTP port, and also to the RESP port. The gRPC port
 	// accepts a quarter as many. The default is 20,000.
 	MaxConns int
-	// MaxSleepers is the maximum number of requests that the node delays at once for gateways that send max_wait_ms. It
-	// is capped at half of MaxConns. The default is 5,000.
+	// MaxSleepers is the maximum number of requests that the node keeps waiting at the same time until their tokens are
+	// available, which gateways request with max_wait_ms. It is capped at half of MaxConns. The default is 5,000.
 	MaxSleepers int
 	// KeepAlive is how long an idle HTTP or RESP connection stays open. It should exceed the idle timeout of your load
 	// balancer. The default is 620 seconds.
@@ -133,11 +133,11 @@ type Config struct {
 	// TrustedProxies lists the networks of the proxies that are trusted to identify the client. The default, for nil, is
 	// the loopback addresses. An empty slice trusts no proxy.
 	TrustedProxies []netip.Prefix
-	// TrustedCallers lists the networks of the clients that may send a key, an inline limit or a refund. The default,
-	// for nil, is the loopback addresses. An empty slice trusts no address.
+	// TrustedCallers lists the networks of the clients that may choose the key of a check, send a limit's parameters
+	// with it, or refund tokens. The default, for nil, is the loopback addresses. An empty slice trusts no address.
 	TrustedCallers []netip.Prefix
-	// TrustClientID treats every client as a trusted caller, which is safe only in a network without untrusted clients.
-	// By default it is off.
+	// TrustClientID treats every client as if it were in TrustedCallers, so that it may choose its own key. That is
+	// safe only in a network without untrusted clients. By default it is off.
 	TrustClientID bool
 
 	// Envoy enables and configures Envoy's rate limit service. By default, the service is off.

@@ -41,8 +41,8 @@ const (
 	handoverTimeout = 10 * time.Second
 	// closeTimeout bounds each of the two phases of Close: stopServing and closeParts.
 	closeTimeout = 5 * time.Second
-	// goodbyeTime is reserved at the end of the first phase for notifying the other nodes, so that slow clients cannot
-	// use up the whole timeout.
+	// goodbyeTime is the part of closeTimeout that stopServing reserves for notifying the other nodes of the shutdown,
+	// so that slow clients cannot use up the whole timeout.
 	goodbyeTime = time.Second
 )
 
@@ -68,7 +68,7 @@ type Node struct {
 	members    *members.Members
 	pool       *peer.Pool
 	peerServer *peer.Server
-	mesh       *relay.Mesh // routes around broken and slow links
+	mesh       *relay.Mesh // routes traffic through a third node when the direct link to a member is broken or slow
 
 	// These parts serve clients and operators.
 	http    *httpapi.Server
@@ -86,7 +86,7 @@ type Node struct {
 	health       *health.Checker
 	capacity     *capacity.Monitor
 	redisMonitor *rediskeys.Monitor // nil without Config.RedisURL
-	volatile     *volatile.Warner   // nil if the buckets are persisted in Config.Data or Redis
+	volatile     *volatile.Warner   // warns that long-lived usage is only in memory; nil with Config.Data or the Redis backend
 	recorder     *report.Recorder
 	recentLogs   *report.Events // recent log messages, for the admin page
 	usage        *usage.Lister
@@ -253,8 +253,8 @@ func (n *Node) startTasks() {
 	}
 }
 
-// maintainLimits periodically removes expired bans, grants and overrides, and compares this node's limits file with
-// those of the other members, until ctx is done.
+// maintainLimits periodically removes expired bans, grants of extra quota and overrides, and compares this node's
+// limits file with those of the other members, until ctx is done.
 func (n *Node) maintainLimits(ctx context.Context) {
 	tick := time.NewTicker(2 * time.Second)
 	defer tick.Stop()
@@ -265,7 +265,7 @@ func (n *Node) maintainLimits(ctx context.Context) {
 		case now := <-tick.C:
 			n.limits.Expire()
 			n.fileServer.DropIdleCache()
-			n.members.SetLimitsFile(max(n.limits.FileDigest(), 1)) // in gossip, the digest 0 means unknown
+			n.members.SetLimitsFile(max(n.limits.FileDigest(), 1)) // announces the file's hash through gossip, where 0 means unknown
 			n.fileDrift.Compare(n.members.View(), now)
 		}
 	}
@@ -349,9 +349,9 @@ func (n *Node) closeServers(ctx context.Context) {
 	closing.Wait()
 }
 
-// deliverOwedOperations sends the charges, refunds and releases that this node has confirmed to clients, but that their
-// owners or Redis have not applied yet. It returns an error if some cannot be delivered. Operations that were sent to
-// an owner which then failed only cause a warning, because they may have been applied.
+// deliverOwedOperations sends the charges, refunds and lease releases that this node has confirmed to clients, but that
+// the owners of their keys or Redis have not applied yet. It returns an error if some cannot be delivered. Operations
+// that were sent to an owner which then failed only cause a warning, because they may have been applied.
 func (n *Node) deliverOwedOperations(ctx context.Context) error {
 	left := n.core.Settle(ctx)
 	if left > n.core.Orphaned() {

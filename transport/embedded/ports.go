@@ -117,8 +117,8 @@ func (n *Node) clientListener(l net.Listener, port handshake.Port, resolver *ide
 	if l == nil {
 		return nil
 	}
-	// Not every caller waits until the node is ready. So accept no connection while the cluster's limit edits are still
-	// being fetched: without them, the node would allow banned keys.
+	// Not every caller waits until the node is ready. So accept no connection while the runtime edits of limits, which
+	// include bans, are still being fetched from the cluster: without them, the node would allow banned keys.
 	l = health.DelayAccept(l, n.members.AwaitsShared, max(acceptDelay, n.config.ForwardTimeout))
 
 	onFirstBytes := warnAboutProxyHeader(n.config.ProxyProtocol, resolver, n.log)

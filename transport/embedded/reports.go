@@ -20,7 +20,8 @@ import (
 const (
 	// setupTimeout is how long Setups waits for the response of another node.
 	setupTimeout = 3 * time.Second
-	// redisProbeTimeout is how long a node waits for Redis while it builds that response. It must be below setupTimeout.
+	// redisProbeTimeout is how long a node waits for Redis while it summarizes its settings for Setups. It must be
+	// below setupTimeout.
 	redisProbeTimeout = 2 * time.Second
 )
 
@@ -115,7 +116,7 @@ func (r reports) Setups(ctx context.Context) survey.Result[checkup.Setup] {
 // setup summarizes the settings of this node for `tokenring doctor`. It also probes Redis, because a node that receives
 // no checks would not notice that Redis is down.
 func (r reports) setup() checkup.Setup {
-	r.recorder.Record() // the doctor requests the report next, whose statistics could otherwise be seconds old
+	r.recorder.Record() // refresh the statistics, which `tokenring doctor` requests next and which could be seconds old
 	c := &r.config
 	s := checkup.Setup{
 		OpenToStrangers: c.anyHostCanJoin(),

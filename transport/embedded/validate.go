@@ -111,7 +111,7 @@ func (c *Config) findProblems(adminAddr string) problems {
 	var p problems
 	p.checkObjects(c)
 	if len(p) > 0 {
-		return p // the remaining rules would panic on these objects
+		return p // the remaining validation would panic on the unusable objects that were found
 	}
 	p.checkNames(c)
 	p.checkAddresses(c)

@@ -15,7 +15,7 @@ import (
 	"github.com/tokenring/tokenring/node/members"
 )
 
-// maxEntries is the maximum number of members in the book.
+// maxEntries is the maximum number of members whose addresses are saved.
 const maxEntries = 32
 
 // An entry describes one member. It is stored as a JSON record in the log "members" of the data directory.
@@ -33,8 +33,8 @@ type entry struct {
 type Book struct {
 	log     *datadir.Log
 	changed chan struct{} // signals Run that the membership has changed; capacity 1
-	// saved is what the log contains: first this node and the active members, then former members, the most recently
-	// seen first.
+	// saved is the list of members as it is on disk: first this node and the active members, then former members, the
+	// most recently seen first.
 	saved []entry
 }
 
@@ -101,7 +101,7 @@ func (b *Book) Run(ctx context.Context, view func() members.View, retryAfter tim
 	}
 }
 
-// update rewrites the book if the view has an active member that is new or has changed.
+// update rewrites the saved addresses if the view has an active member that is new or has changed.
 func (b *Book) update(view members.View) error {
 	var next []entry
 	for _, m := range view {
@@ -109,8 +109,8 @@ func (b *Book) update(view members.View) error {
 			next = append(next, entry{m.ID, m.Boot, m.Peer, m.Gossip, m.Protocol, m.Plain})
 		}
 	}
-	// A node without other members writes nothing. The book thus keeps this node's previous incarnation, which is the
-	// one that the other nodes remember.
+	// A node without other members writes nothing. The address book thus keeps this node's previous incarnation, which
+	// is the one that the other nodes remember.
 	if len(next) < 2 {
 		return nil
 	}

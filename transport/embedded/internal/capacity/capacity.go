@@ -154,7 +154,8 @@ func loadAfterFailover(l bucket.Load, nodes int64) bucket.Load {
 	}
 	growth := float64(nodes) / float64(nodes-1)
 	if nodes == 2 {
-		// The surviving node becomes the owner of its replicas, and has no other node to keep replicas for.
+		// The surviving node becomes the owner of the buckets that it now keeps as replicas, and has no other node to
+		// keep replicas for.
 		return bucket.Load{Keys: l.Keys * growth, Bytes: max(l.Bytes, l.OwnedBytes*growth)}
 	}
 	return bucket.Load{Keys: l.Keys * growth, Bytes: l.Bytes * growth}

@@ -1,9 +1,9 @@
 // Package edits connects the commands that edit limits at runtime with the rest of the cluster.
 //
 // Before a command changes a limit, it takes a turn: a cluster-wide lock on that limit or override, so that concurrent
-// commands see each other's results. Package turns implements the lock, and this package chooses the members to
-// request it from. It also tracks whether the node is isolated from its cluster, in which case the node's edits yield
-// to edits that it has not seen.
+// commands see each other's results. Package turns implements the lock, and this package chooses the members to request
+// it from. It also tracks whether the node has yet to reach its cluster. Until it has, its edits lose to conflicting
+// edits that it has not seen.
 package edits
 
 import (
@@ -21,10 +21,10 @@ import (
 )
 
 const (
-	// turnTimeout is how long a command waits for the lock. It is long because the command that has the lock may be
-	// applying a limits file with a million overrides.
+	// turnTimeout is how long a command that edits limits waits for the cluster-wide edit lock. It is long because the
+	// command that has the lock may be applying a limits file with a million overrides.
 	turnTimeout = time.Minute
-	// joinTimeout is how long a command waits for this node to finish joining the cluster.
+	// joinTimeout is how long a command that edits limits waits for this node to finish joining the cluster.
 	joinTimeout = 10 * time.Second
 )
 
@@ -34,7 +34,7 @@ type Members interface {
 	State() members.State // returns the state of this node
 }
 
-// Peers requests the edit lock from another node, whose Coordinator responds with GrantTurn.
+// Peers requests the lock that serializes edits of limits from another node, whose Coordinator responds with GrantTurn.
 type Peers interface {
 	Turn(ctx context.Context, of members.Member, scope limits.ID) (edits []byte, end func(), err error)
 }
@@ -44,12 +44,13 @@ type Limits interface {
 	EditsOf(limits.ID) []byte
 }
 
-// A Coordinator takes and grants edit locks for one node. It is safe for concurrent use.
+// A Coordinator acquires and grants, for one node, the cluster-wide locks that serialize edits of limits. It is safe
+// for concurrent use.
 type Coordinator struct {
 	members Members
 	peers   Peers
 	limits  Limits
-	queue   turns.Queue // the commands, from any node, that have or await this node's lock
+	queue   turns.Queue // the edits of limits, from any node, that have or await this node's part of the cluster-wide lock
 
 	gossipStarted atomic.Bool
 	isolated      atomic.Bool // the node started without reaching a seed, and has seen no other member since
@@ -63,8 +64,9 @@ func New(m Members, p Peers, l Limits) *Coordinator {
 // GossipStarted records that the node has begun to join its cluster.
 func (c *Coordinator) GossipStarted() { c.gossipStarted.Store(true) }
 
-// SetView updates the isolation from a new member list. Isolation ends only when the list has another live member. A
-// seed responds earlier than that, but until then TakeTurn has no member from which to get the cluster's edits.
+// SetView updates, from a new member list, whether the node has yet to reach its cluster. It has reached it only when
+// the list has another live member. A seed's response comes earlier but is not enough, since TakeTurn gets the
+// cluster's latest edits of limits from the listed members.
 func (c *Coordinator) SetView(v members.View) {
 	isLivePeer := func(m members.Member) bool { return !m.Self && m.State != members.Dead }
 	if slices.ContainsFunc(v, isLivePeer) {
@@ -77,7 +79,7 @@ func (c *Coordinator) SetView(v members.View) {
 // Isolated reports whether the node has yet to reach its cluster. It implements [limits.RegistryConfig].Isolated.
 //
 // It is false before gossip starts. A program may define its limits with edits before it starts the node, and those
-// must replace the edits of the program's previous version rather than yield to them.
+// must replace the edits of the program's previous version. If Isolated were true, they would lose to them.
 func (c *Coordinator) Isolated() bool {
 	return c.gossipStarted.Load() && (c.members.State() == members.Joining || c.isolated.Load())
 }
@@ -92,7 +94,8 @@ func (c *Coordinator) TakeTurn(scope limits.ID) (messages [][]byte, end func(), 
 	return turns.Take(ctx, scope, arbiters)
 }
 
-// GrantTurn gives this node's edit lock to a command on another node, and returns this node's edits of the scope.
+// GrantTurn gives this node's part of the cluster-wide edit lock to a command on another node. It returns this node's
+// edits of scope, the limit or override that the command will change. Calling end releases the lock.
 func (c *Coordinator) GrantTurn(ctx context.Context, scope limits.ID) (edits []byte, end func(), err error) {
 	end, err = c.queue.Wait(ctx, scope)
 	if err != nil {
@@ -101,8 +104,9 @@ func (c *Coordinator) GrantTurn(ctx context.Context, scope limits.ID) (edits []b
 	return c.limits.EditsOf(scope), end, nil
 }
 
-// waitUntilJoined delays a command while the node is joining, because the command could otherwise build on limits that
-// the cluster has long since replaced. After joinTimeout the command proceeds, and Isolated applies to its edits.
+// waitUntilJoined delays a command that edits limits while the node is joining, because the command could otherwise
+// build on limits that the cluster has long since replaced. After joinTimeout the command proceeds, but its edits lose
+// to conflicting ones in the cluster (see Isolated).
 func (c *Coordinator) waitUntilJoined() {
 	began := time.Now()
 	for c.gossipStarted.Load() && c.members.State() == members.Joining && time.Since(began) < joinTimeout {
@@ -110,8 +114,9 @@ func (c *Coordinator) waitUntilJoined() {
 	}
 }
 
-// arbiters returns a function for each live member that requests the lock from it. All nodes use the same order, which
-// prevents deadlocks. Members of older releases are left out, because they neither grant nor take the lock.
+// arbiters returns one function per live member, which requests that member's part of the cluster-wide edit lock. All
+// nodes use the same order, which prevents deadlocks. Members of older releases are left out, because they neither
+// grant nor take the lock.
 func (c *Coordinator) arbiters() (arbiters []turns.Arbiter) {
 	all := slices.Clone(c.members.View())
 	sort.Slice(all, func(i, j int) bool {

@@ -35,9 +35,9 @@ type Backend interface {
 // Members is the part of [members.Members] that describes the connectivity of this node.
 type Members interface {
 	State() members.State
-	// Alone reports whether this node is isolated: it has seeds, but runs without having reached any.
+	// Alone reports whether this node has seeds, but runs without having reached any.
 	Alone() bool
-	// Guest reports whether this node is unconfirmed: it started isolated, and no other node has connected to it yet.
+	// Guest reports whether this node started without reaching any seed, and no other node has connected to it yet.
 	Guest() bool
 	Peer() string
 	SeedFailures() string

@@ -22,24 +22,24 @@ import (
 
 const (
 	topicName = "limits-file"
-	// requestTimeout bounds the request for one record of a file. It is long because the first request makes the server
-	// encode the whole file, which may have a million overrides.
+	// requestTimeout bounds the request for one chunk of a limits file. It is long because the first request makes the
+	// server encode the whole file, which may have a million overrides.
 	requestTimeout = 10 * time.Second
 	retryInterval  = 250 * time.Millisecond
 )
 
-// A request fetches one record of a member's limits file. Records from two encodings of a file cannot be combined, so
-// the server identifies each encoding by a random number, its edition.
+// A request fetches one record (a chunk) of a member's encoded limits file. Records from two encodings of a file cannot
+// be combined, so the server identifies each encoding by a random number, its edition.
 type request struct {
-	Edition uint64 `json:"edition"` // 0 in the first request, then the edition that the server has responded with
-	Record  int    `json:"record"`  // the index of the requested record
+	Edition uint64 `json:"edition"` // identifies one encoding of the file: 0 in the first request, then as the server responded
+	Record  int    `json:"record"`  // the index of the requested chunk of the file
 }
 
 type response struct {
 	Edition uint64          `json:"edition"`
-	Records int             `json:"records"`          // how many records the whole file has
-	Saved   bool            `json:"saved,omitempty"`  // becomes File.IsFallback
-	Record  json.RawMessage `json:"record,omitempty"` // missing if the server has discarded the requested edition
+	Records int             `json:"records"`          // how many records (chunks) the whole limits file has
+	Saved   bool            `json:"saved,omitempty"`  // the sender's own limits file is unusable, so this is a saved or fetched one
+	Record  json.RawMessage `json:"record,omitempty"` // missing if the server no longer has the encoding of the file that was requested
 }
 
 // A File is the limits file of another node.
@@ -77,7 +77,8 @@ func (f *Fetcher) Fetch(ctx context.Context, retryFor time.Duration) (*File, err
 	}
 }
 
-// tryMembers returns the limits file of the first member that has loaded its own file, or else a fallback file.
+// tryMembers returns the limits file of the first member that has loaded its own file, or else that of a member which
+// runs with a saved or fetched one.
 //
 // It records the error of each member in failed, by incarnation, and skips the members that are already in there:
 // nodes of older releases count every such request as a malformed message.

@@ -53,11 +53,11 @@ type Limits interface {
 type Events interface {
 	// Restore loads the records that the previous process has written.
 	Restore(records [][]byte) error
-	// Running returns the records that should be on disk while the node runs, in case it crashes.
+	// Running returns the event records that should be on disk while the node runs, in case it crashes.
 	Running() [][]byte
 	// Outdated signals that the result of Running has to be written again.
 	Outdated() <-chan struct{}
-	// Save returns the records to write at a graceful shutdown.
+	// Save returns the event records to write at a graceful shutdown.
 	Save() [][]byte
 }
 
@@ -149,7 +149,7 @@ func (s *Scheduler) restoreEvents(ranBefore bool) (err error) {
 		return err
 	}
 	if !ranBefore && s.eventsLog.Size() == 0 {
-		return nil // in a new data directory, an empty log does not mean that events were lost
+		return nil // in a new data directory, an empty events file does not mean that events were lost
 	}
 	records, readErr := s.eventsLog.Read()
 	restoreErr := s.config.Events.Restore(records)

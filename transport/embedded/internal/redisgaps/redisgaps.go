@@ -1,11 +1,11 @@
-// Package redisgaps tracks the gaps in usage reports when the buckets are stored in Redis. A gap is a time span in which
-// allowed checks of a billed quota (one with keep_usage) may be missing from the report.
+// Package redisgaps tracks the gaps in usage reports when the buckets are stored in Redis. A gap is a time span in
+// which allowed checks of a quota that is used for billing (one with keep_usage) may be missing from the report.
 //
-// While Redis is unreachable, a node answers checks by their failure policy and owes their usage to Redis. If the node
-// stops before it has written that usage, the usage is lost. So each node publishes a status that says what it owes.
-// The statuses and the known gaps form the register, a CRDT that is stored as one record in Redis. A node owes usage
-// exactly when it cannot write that record, so it then sends the register to the other members, which store it on its
-// behalf.
+// While Redis is unreachable, a node answers checks by their failure policy, and has to write their usage to Redis
+// later. If the node stops before it has written that usage, the usage is lost. So each node publishes a status that
+// says which usage it has yet to write. The statuses and the known gaps form a CRDT (the "register" in the code), which
+// is stored as one record in Redis. A node that cannot write usage cannot write that record either, so it then sends
+// its copy to the other members, which store it on its behalf.
 package redisgaps
 
 import (
@@ -26,13 +26,13 @@ import (
 )
 
 const (
-	syncInterval    = time.Second            // how often a node syncs its register with Redis
+	syncInterval    = time.Second            // how often a node syncs its record of possibly missing usage with Redis
 	minRedisTimeout = time.Second            // lower bound for the timeout of one sync with Redis
-	peerTimeout     = 500 * time.Millisecond // timeout for exchanging the register with the other members
+	peerTimeout     = 500 * time.Millisecond // timeout for exchanging the record of possibly missing usage with the other members
 	pendingInterval = 200 * time.Millisecond // how often a usage report polls while usage is still being written
 )
 
-// Redis stores the register. redisstore.Store implements it.
+// Redis stores the cluster's record of possibly missing usage. redisstore.Store implements it.
 type Redis interface {
 	// SwapGaps replaces the stored record with next if it equals old. With an empty next it only reads. It returns the
 	// record as it is afterwards, and the time on the Redis server.
@@ -47,11 +47,13 @@ type Config struct {
 	RedisTimeout time.Duration      // timeout for one sync with Redis; values below a second count as a second
 	Cluster      *survey.Cluster    // sends requests to the other members
 	Limits       func() *limits.Set // returns the current limits
-	// Unbilled returns the usage of billed quotas that this node still owes to Redis, or has dropped.
+	// Unbilled returns the time spans in which this node has allowed usage of quotas with keep_usage that it has yet to
+	// write to Redis, or has dropped.
 	Unbilled func() []bucket.Omission
 }
 
-// A Tracker keeps one node's copy of the register in sync with Redis and the other members.
+// A Tracker keeps one node's copy of the cluster's record of possibly missing usage in sync with Redis and the other
+// members.
 type Tracker struct {
 	config Config
 	topic  *survey.Topic[json.RawMessage, response]
@@ -61,12 +63,13 @@ type Tracker struct {
 
 	mu            sync.Mutex // guards the fields below
 	register      *replication.SharedGaps
-	stored        []byte // the record in Redis as of the last complete sync
-	storedVersion uint64 // the version of the register that is completely contained in stored
-	active        bool   // this process has had a billed quota, so it publishes its status
+	stored        []byte // the encoded record of possibly missing usage in Redis, as of the last complete sync
+	storedVersion uint64 // the version of this node's copy (the field register) that stored contains completely
+	active        bool   // this process has had a quota with keep_usage, so it publishes which usage it has yet to write
 }
 
-// A response is what a member returns when it receives the register of another node.
+// A response is what a member returns when another node sends it the record of possibly missing usage: its own copy,
+// with the sender's merged in.
 type response struct {
 	Incarnation uint64          `json:"boot"`
 	Register    json.RawMessage `json:"register"`
@@ -79,15 +82,15 @@ func New(c Config) *Tracker {
 	return t
 }
 
-// Start syncs the register in the background, until Stop.
+// Start syncs the record of possibly missing usage with Redis in the background, until Stop.
 func (t *Tracker) Start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	t.cancel = cancel
 	t.running.Go(func() { t.syncLoop(ctx) })
 }
 
-// Stop publishes the final status of this node to the other members and Redis. Call it after the node's last attempt
-// to write the usage that it owes. It does nothing if Start was not called.
+// Stop reports to the other members and to Redis that this node is stopping, and which usage it has failed to write to
+// Redis. Call it after the node's last attempt to write that usage. It does nothing if Start was not called.
 func (t *Tracker) Stop(ctx context.Context) {
 	if t.cancel == nil {
 		return
@@ -100,14 +103,15 @@ func (t *Tracker) Stop(ctx context.Context) {
 	active, _ := t.updateStatus(true)
 	if active {
 		t.syncWithMembers(ctx)
-		_, _ = t.syncWithRedis(ctx) // if this write fails, the other members store the status later
+		_, _ = t.syncWithRedis(ctx) // if this write fails, the other members write this node's final status to Redis later
 	}
 }
 
-// Gaps returns the gaps in the usage report of a limit. It is a [usage.GapSource].
+// Gaps returns the time spans in which the usage report of a limit may lack allowed checks. It is a [usage.GapSource].
 //
 // With s.Await it queries Redis and the other members, and waits briefly for usage that is still being written.
-// Otherwise it uses only the local register, and ignores usage that has been owed for just a moment.
+// Otherwise it uses only what this node already knows, and ignores usage whose write to Redis has been pending for just
+// a moment.
 func (t *Tracker) Gaps(ctx context.Context, s usage.Scope) []usage.Interval {
 	began := time.Now()
 	if !s.Await {
@@ -127,11 +131,11 @@ func (t *Tracker) Gaps(ctx context.Context, s usage.Scope) []usage.Interval {
 	}
 }
 
-// Accept records that an operator accepts a gap, so that it no longer makes reports incomplete. It returns once the
-// acceptance has been sent to the other members and stored in Redis.
+// Accept records that an operator accepts a gap (a time span in which usage may be missing), so that it no longer marks
+// usage reports as incomplete. It returns once the acceptance has been sent to the other members and stored in Redis.
 func (t *Tracker) Accept(ctx context.Context, id string, a usage.Acceptance) (usage.Interval, error) {
-	// Sync first, because the gap may be known only to the node that listed it. If Redis is down, the second sync
-	// below reports the error.
+	// Read Redis first, because the operator may have got the id from another node, and this one may not know it yet.
+	// If Redis is down, the second sync below reports the error.
 	_, _ = t.syncWithRedis(ctx)
 	t.mu.Lock()
 	gap, err := t.register.Accept(id, a.By, a.Reason)
@@ -146,23 +150,24 @@ func (t *Tracker) Accept(ctx context.Context, id string, a usage.Acceptance) (us
 	return gap, nil
 }
 
-// knownGaps returns the gaps of a limit according to the local register. Usage that a running node began to owe after
-// owedBy is left out.
+// knownGaps returns the time spans in which usage of a limit may be missing, as far as this node already knows. It
+// ignores usage that a running node has yet to write to Redis, if that write has been pending only since after owedBy.
 func (t *Tracker) knownGaps(limit string, owedBy time.Time) []usage.Interval {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.register.Gaps(limit, owedBy)
 }
 
-// queryGaps syncs the register and returns the gaps of a limit, or of all limits if limit is "". For a billed quota, a
-// member that does not respond and an unreadable Redis count as gaps too.
+// queryGaps fetches current data, and returns the gaps (time spans in which usage may be missing) of a limit, or of all
+// limits if limit is "". For a quota with keep_usage, a member that does not respond and an unreadable Redis count as
+// gaps too.
 func (t *Tracker) queryGaps(ctx context.Context, limit string, owedBy time.Time) []usage.Interval {
 	isBilled := slices.ContainsFunc(t.billedQuotas(), func(name string) bool { return limit == "" || name == limit })
 	var unresponsive []members.Member
 	if isBilled {
 		unresponsive = t.syncWithMembers(ctx)
 	}
-	wasRead, _ := t.syncWithRedis(ctx) // a report only needs to read the record, so a failed write does not matter
+	wasRead, _ := t.syncWithRedis(ctx) // a usage report only needs to read from Redis, so a failed write does not matter
 	gaps := t.knownGaps(limit, owedBy)
 	for _, m := range unresponsive {
 		gaps = append(gaps, usage.Unheard(m.ID))
@@ -173,8 +178,8 @@ func (t *Tracker) queryGaps(ctx context.Context, limit string, owedBy time.Time)
 	return gaps
 }
 
-// syncLoop publishes the status of this node to Redis until ctx is done. While the node owes usage or Redis fails, it
-// also sends the status to the other members.
+// syncLoop publishes this node's status, which says what usage it has yet to write to Redis, until ctx is done. It
+// stores the status in Redis. While there is such usage or Redis fails, it also sends the status to the other members.
 func (t *Tracker) syncLoop(ctx context.Context) {
 	tick := time.NewTicker(syncInterval)
 	defer tick.Stop()
@@ -199,7 +204,7 @@ func (t *Tracker) syncLoop(ctx context.Context) {
 	}
 }
 
-// billedQuotas returns the names of the quotas with keep_usage.
+// billedQuotas returns the names of the quotas whose usage is retained for billing (those with keep_usage).
 func (t *Tracker) billedQuotas() (names []string) {
 	set := t.config.Limits()
 	for name := range set.Names() {
@@ -210,9 +215,9 @@ func (t *Tracker) billedQuotas() (names []string) {
 	return names
 }
 
-// updateStatus enters the usage that this node owes into the local register. With force, it renews the node's status
-// even if nothing is owed. Until the node has had a billed quota, it does nothing, and active is false. owing is true
-// if the node owes usage, or did so in its previous status.
+// updateStatus records in t.register this node's status: which usage it has allowed but has yet to write to Redis. With
+// force, it renews the status even if there is no such usage. Until the node has had a quota with keep_usage, it does
+// nothing, and active is false. owing is true if the new or the previous status has unwritten usage.
 func (t *Tracker) updateStatus(force bool) (active, owing bool) {
 	hasBilled := len(t.billedQuotas()) > 0
 	t.mu.Lock()
@@ -225,8 +230,8 @@ func (t *Tracker) updateStatus(force bool) (active, owing bool) {
 	return true, t.register.Update(unbilled, force)
 }
 
-// recordFirstWrite passes the result of an attempt to write this process's first status to the register. If Redis was
-// down when the node restarted, the previous process may have owed usage without being able to record that.
+// recordFirstWrite notes whether an attempt at this process's first write of its status to Redis has failed. If Redis
+// was down when the node restarted, the previous process may have lost usage without being able to report that.
 func (t *Tracker) recordFirstWrite(failed bool) {
 	billed := t.billedQuotas()
 	t.mu.Lock()
@@ -238,17 +243,17 @@ func (t *Tracker) recordFirstWrite(failed bool) {
 	}
 }
 
-// serve merges the register of another member, and responds with this node's register.
+// serve merges another member's record of possibly missing usage into this node's copy, and responds with the result.
 func (t *Tracker) serve(theirs json.RawMessage) response {
 	t.updateStatus(true)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	_ = t.register.Merge(theirs) // the sender could do nothing about an error, and still needs this node's register
+	_ = t.register.Merge(theirs) // the sender could do nothing about an error, and still needs this node's copy
 	return response{t.config.Incarnation, t.register.Encode()}
 }
 
-// syncWithMembers exchanges the register with all other members. It returns the live members that have published a
-// status before, but have not responded this time.
+// syncWithMembers exchanges the record of possibly missing usage with all other members. It returns the live members
+// that have published a status before, but have not responded this time.
 func (t *Tracker) syncWithMembers(ctx context.Context) (unresponsive []members.Member) {
 	t.mu.Lock()
 	own := t.register.Encode()
@@ -271,8 +276,9 @@ func (t *Tracker) syncWithMembers(ctx context.Context) (unresponsive []members.M
 	return unresponsive
 }
 
-// syncWithRedis reads the record in Redis, merges it into the register, and writes the result back with
-// compare-and-swap until the record lacks nothing. wasRead can be true despite an error, if only a write has failed.
+// syncWithRedis reads the record of possibly missing usage from Redis, merges it into this node's copy, and writes the
+// result back with compare-and-swap until the stored record lacks nothing. wasRead can be true despite an error, if
+// only a write has failed.
 func (t *Tracker) syncWithRedis(ctx context.Context) (wasRead bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, max(minRedisTimeout, t.config.RedisTimeout))
 	defer cancel()
@@ -298,8 +304,9 @@ func (t *Tracker) syncWithRedis(ctx context.Context) (wasRead bool, err error) {
 	}
 }
 
-// mergeRecord merges a record from Redis into the register. It returns the record that should replace it, or nil if
-// Redis is up to date. redisTime and sent, the local time of the request, give the offset of the Redis server's clock.
+// mergeRecord merges the record of possibly missing usage from Redis into this node's copy. It returns the record that
+// should replace it, or nil if Redis is up to date. redisTime and sent, the local time of the request, give the offset
+// of the Redis server's clock.
 func (t *Tracker) mergeRecord(stored []byte, redisTime, sent time.Time) (next []byte, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

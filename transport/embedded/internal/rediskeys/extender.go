@@ -39,8 +39,8 @@ func (e *Extender) Run(ctx context.Context) {
 	billing.Wait()
 }
 
-// followBilling applies the keep_usage and anchor_day of each quota to its idle buckets, and does so again whenever
-// these fields change.
+// followBilling applies each quota's keep_usage (how long usage is retained for billing) and anchor_day (the day on
+// which its periods begin) to its idle buckets in Redis, and does so again whenever these fields change.
 func (e *Extender) followBilling(ctx context.Context) {
 	applied := map[string]bucket.Billing{} // by limit name
 	for {
@@ -84,11 +84,11 @@ func (e *Extender) applyBilling(ctx context.Context, set *limits.Set, name strin
 	return err
 }
 
-// followWindows extends the idle buckets of each sliding window to the window's length, and does so again whenever a
-// window has become longer.
+// followWindows extends the TTL of each sliding window's idle buckets to the window's length, and does so again
+// whenever a window has become longer.
 func (e *Extender) followWindows(ctx context.Context) {
 	lengths := windowLengths{}
-	grown := map[string]bool{} // the names of the limits whose buckets have yet to be extended
+	grown := map[string]bool{} // the names of the limits whose buckets in Redis still need a longer TTL
 	var previous *limits.Set
 	for {
 		set := e.Limits()
@@ -123,7 +123,8 @@ func limitSetter(set *limits.Set) func(*bucket.Take) {
 		if rule := set.Resolve(t.Name, t.Key); rule != nil {
 			r, choice := rule.Choose("", 0)
 			r.Apply(t, choice)
-			// The key's plan is unknown here, so the bucket must not store these parameters as its own.
+			// These parameters are only a placeholder, because the key's plan (such as "pro") is unknown here. The flag
+			// keeps them from replacing the plan and the quota that the bucket has stored.
 			t.Tier.StandIn = true
 		}
 	}

@@ -19,8 +19,8 @@ import (
 	"github.com/tokenring/tokenring/internal/protocol"
 )
 
-// rollbackWindow is how long the cluster must be without older nodes before the gate refuses them. Until then, an
-// operator can still roll an upgrade back.
+// rollbackWindow is how long the cluster must be without nodes of older releases before they are refused when they
+// join. Until then, an operator can still roll an upgrade back.
 const rollbackWindow = 10 * time.Second
 
 // features describes what each version of the peer protocol adds to limits, for log messages.
@@ -45,9 +45,9 @@ type Gate struct {
 
 	mu        sync.Mutex // guards the fields below
 	needed    int        // the protocol version that the current limits need
-	required  int        // the protocol version that the gate last announced through gossip
-	olderSeen time.Time  // when the gate last saw a member that is too old for the limits
-	older     []string   // the ids of those members at the last poll, so that the same warning is not repeated
+	required  int        // the minimum protocol version for joining, as last announced through gossip
+	olderSeen time.Time  // when a member whose release is too old for the current limits was last seen
+	older     []string   // the ids of the members that were too old at the last poll, so that the same warning is not repeated
 }
 
 // New returns a gate for limits that need the given protocol version.

@@ -20,13 +20,13 @@ import (
 // daily quota on the day when daylight saving time begins.
 const longPeriod = 23 * time.Hour
 
-// A Warner logs warnings for a node that keeps its buckets only in memory. A node with a data directory or the Redis
-// backend has a nil Warner, whose methods do nothing.
+// A Warner warns that long-lived usage would be lost in a full restart, on a node that keeps its buckets only in
+// memory. A node with a data directory or the Redis backend has a nil Warner, whose methods do nothing.
 type Warner struct {
 	log *slog.Logger
 
 	mu     sync.Mutex      // guards warned
-	warned map[string]bool // the names of the limits that have had their warning
+	warned map[string]bool // the names of the limits for which a warning has been logged
 }
 
 // New returns a Warner that writes to log.
@@ -66,8 +66,8 @@ func (w *Warner) WarnAbout(all iter.Seq2[string, bucket.Limit]) {
 	}
 }
 
-// BilledQuotas returns the names of up to five quotas with keep_usage, whose usage reports a full cluster restart
-// would lose.
+// BilledQuotas returns the names of up to five quotas that retain usage for billing (keep_usage), whose usage reports a
+// full cluster restart would lose.
 func (w *Warner) BilledQuotas(set *limits.Set) (names []string) {
 	if w == nil {
 		return nil
