@@ -180,12 +180,13 @@ type payers struct {
 
 func (p *payers) has(b *sampled) bool { return p.positions>>b.position&1 != 0 }
 
-// payers returns those of the n limits with the most new keys whose evictable buckets reach the weight least (in bytes
-// or buckets). It returns none if together they have less than a twentieth of the sample.
-func (g *growth) payers(n int, least int64) (p payers) {
+// payers returns the limits from which the store evicts to make room. Of the n limits with the most new keys, it takes
+// each whose evictable buckets in the eviction sample weigh at least minWeight (in bytes or buckets). It returns none if
+// together they weigh less than a twentieth of that sample.
+func (g *growth) payers(n int, minWeight int64) (p payers) {
 	sum := int64(0)
 	for i, c := range g.top[:n] {
-		if c.expendable >= least {
+		if c.expendable >= minWeight {
 			p.classes = append(p.classes, c.class)
 			p.positions |= 1 << i
 			sum += c.expendable

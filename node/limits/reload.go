@@ -213,7 +213,8 @@ func (p *reloadPlan) restoreCommand(c *fileChange, command Entry) {
 // keepCommand drops a change of the limits file in favor of the entry that a command has set.
 func (p *reloadPlan) keepCommand(c *fileChange) {
 	differs := c.old.Terms != c.edit.Terms
-	concernsFile := c.previous != nil || !c.edit.Deleted // false for an override that no file has had
+	// Removing a limit from the file also deletes the overrides that commands have added to it, which were never in the file.
+	concernsFile := c.previous != nil || !c.edit.Deleted
 	if differs && concernsFile && !p.registry.alreadyRebased(&c.edit, c.previous, c.old) {
 		p.spared = append(p.spared, c.edit)
 	}

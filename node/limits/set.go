@@ -301,8 +301,9 @@ func (s *Set) lastWritten(id ID) *Entry {
 	return &l.entry
 }
 
-// stored returns the stored limit or active override with this ID, or nil. Unlike Find, it ignores expiry and the
-// temporary overrides that commands set.
+// stored returns the limit or the override with this ID as it was written, or nil. It skips an override that is deleted,
+// superseded by another spelling of its key, or of another kind than its limit. Unlike Find, it also returns an expired
+// override, and never the temporary override that a command has put on top of one.
 func (s *Set) stored(id ID) *Entry {
 	e, l := s.lastWritten(id), s.limits[id.Limit]
 	if e == nil || l.rule == nil || !l.isActive(e) {
