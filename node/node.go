@@ -27,11 +27,13 @@
 //
 // Start reading in decide.go. The files have these jobs:
 //
-//	node.go            Config, Node, and the interfaces for its store, routes and observer
+//	node.go            Config, Node, and the interfaces for its routes and observer
 //	check.go           Check, Answer and the errors of invalid checks
 //	decide.go          the four steps above, in the order of their calls
 //	batch.go           the pooled state of one call, and its groups
-//	forward.go         sending a group to its owner, retries, and the table of peers
+//	forward.go         sending a group to its owner, and retries
+//	store.go           the Store interface, and its adapter for buckets in memory
+//	peers.go           the table of the other nodes
 //	owner.go           the receiving side: deciding what other nodes forward
 //	replica.go         querying the replica when the owner is late
 //	failure_policy.go  answering without an owner, as package internal/fallback decides
@@ -56,7 +58,6 @@ import (
 	"context"
 	"log/slog"
 	"math"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -306,37 +307,6 @@ func (l *countedLimits) hiddenRuleIn(next *limits.Set, name string) *limits.Rule
 func (l *countedLimits) isBanned(id bucketID) bool {
 	rule := l.Resolve(id.name, "")
 	return rule != nil && l.Resolve(id.name, rule.Key(id.key)).Layer(limits.Ban) != nil
-}
-
-// A Store keeps buckets and applies takes to them: outs[i] is the outcome of takes[i]. A take is one operation on a
-// bucket. It carries the parameters of its limit, so the store needs no list of limits.
-type Store interface {
-	Take(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome)
-}
-
-// Memory adapts an in-memory bucket store to the Store interface.
-func Memory(s *bucket.Store) Store { return memoryStore{s} }
-
-type memoryStore struct{ buckets *bucket.Store }
-
-func (m memoryStore) Take(_ context.Context, takes []bucket.Take, outs []bucket.Outcome) {
-	// A partition may become available while this loop runs. Once the store has refused one operation for a partition,
-	// the later ones in this call get the same error, so that a bucket's operations are never applied out of order.
-	var refused []int
-	for i := range takes {
-		if i%bucket.PrefetchSize == 0 {
-			m.buckets.Prefetch(takes[i:])
-		}
-		at := slices.IndexFunc(refused, func(j int) bool { return takes[j].Partition == takes[i].Partition })
-		if at >= 0 {
-			outs[i] = outs[refused[at]]
-			continue
-		}
-		outs[i] = m.buckets.Take(&takes[i])
-		if outs[i].Err != nil && outs[i].Err != bucket.ErrFull {
-			refused = append(refused, i)
-		}
-	}
 }
 
 // Holders finds the owner of a partition.

@@ -60,7 +60,8 @@
 //	advertise.go  choosing the address to advertise
 //	transport.go  the layers below memberlist: deadlines, optional encryption, addressing and relaying
 //	streams.go    limits on incoming TCP streams
-//	log.go        logging, and what is parsed from memberlist's log, such as blocked UDP
+//	udp.go        noticing members with which UDP is blocked
+//	log.go        logging, and the refusals that are parsed from memberlist's log
 //
 // Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
 // [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.

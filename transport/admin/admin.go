@@ -9,14 +9,16 @@
 //	server.go         the HTTP server: TLS and plain HTTP on one port, draining and shutdown
 //	authorize.go      who may call which route
 //	http.go           helpers of all handlers: bodies, queries, the audit log and error responses
-//	limits.go         /v1/limits: reading and editing limits and overrides, ETags, diffs and suggestions
+//	limits.go         /v1/limits: reading and editing limits and overrides, ETags and diffs
+//	suggest.go        the limit that recent traffic suggests
 //	limits_json.go    the JSON form of limits
 //	older_clients.go  guards against older CLIs, which would drop fields that they do not know
 //	keys.go           /v1/keys/{limit}: the state of one key, resets and unlocks
 //	bans_grants.go    the ban and the grant of a key
 //	key_lookup.go     /v1/keys: one key under all limits
 //	verdict.go        the sentence that says whether a key is allowed, and which commands change that
-//	cluster.go        /v1/members, /v1/ring and /v1/keyring
+//	cluster.go        /v1/members and /v1/ring
+//	keyring.go        /v1/keyring: the gossip encryption keys
 //	overview.go       /v1/overview and /v1/top: the statistics of all nodes, added up
 //	advice.go         problems found in those statistics, with their remedies
 //	doctor.go         /v1/doctor: the advice and a production checklist, as checks that pass or fail
