@@ -68,7 +68,7 @@ func (a *address) String() string     { return a.addr }
 func (a *address) Type() string       { return "address" }
 func (a *address) Set(s string) error { return setNodeAddress(&a.addr, s) }
 
-// setNodeAddress is setListen for the address of a node that a command asks. A URL gets an error that says
+// setNodeAddress is daemon.SetListen for the address of a node that a command asks. A URL gets an error that says
 // what to do.
 func setNodeAddress(to *string, v string) error {
 	if scheme, _, found := strings.Cut(v, "://"); found {

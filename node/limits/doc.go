@@ -24,7 +24,7 @@
 //	  extras.go       Extras: the rarely used fields, parsed once and interned
 //	  spec.go         Spec and Amount: the fields as a user has written them
 //	Parsing
-//	  fields.go       the table of all fields
+//	  fields.go       the table of all fields, and how to add one
 //	  syntax.go       values such as rates, quotas, durations and times
 //	  file.go         the YAML or JSON of a limits file
 //	  warnings.go     settings that are valid, but probably a mistake
@@ -76,30 +76,6 @@
 // RegistryConfig.Turn. They are not forwarded to a leader, so that validation, the journal and the audit log stay on
 // the node that received the command.
 //
-// # Adding a field
-//
-// A field is a row of the table in fields.go, a member of [Spec] for the value as written, and a member of [Terms] for
-// the stored value. The row adds the field to the limits file, the admin API, inline checks over HTTP and the flags of
-// "tokenring limits set". If few entries use the field, store it in [ExtraTerms] and parsedExtras instead of Terms. If
-// its text needs parsing, pass it through parseOnce in extrasOf, and report the error in Entry.validateExtras.
-//
-// Nodes of different releases exchange edits. An older node drops the fields that it does not know, and forwards the
-// rest. So a new field needs a constant in internal/protocol, and a case in Terms.ownerNeeds, or in Terms.needs if it
-// does not affect how a check is decided. TestEachTermHasAVersion fails until a new member of Terms has a version. A
-// command that uses the field is then rejected until all members support that version, and the error names those that
-// do not. While an active limit has the field, older nodes cannot join. Each Rule states the version that it needs, so
-// a limit from a file is not enforced beside older nodes either.
-//
-// An older binary may still read the field from a journal after a downgrade. Released binaries take an entry without
-// known parameters for a burst of 0, so a new kind of limit must also store a fallback in fields that they know.
-// TestOlderReadersAllowSomething needs a row for each new field. This binary skips an entry that has unknown fields and
-// no known parameters.
-//
-// A new member of Entry that no rule depends on is likewise written only when all members support it, and must come
-// last in the struct. An older node may drop it from a copy that it sends back. Of two copies that differ only in this
-// member, the shorter one wins on all nodes, so they still agree.
-//
-// Stability: this package is part of Tokenring's supported Go API, and its released names keep working. The supported
-// part is [Parse] and [Set], with the types that they use. The [Registry] is a building block of a node, which most
-// programs do not need.
+// Stability: this package is part of Tokenring's supported Go API, and its released names keep working. Programs use
+// [Parse] and [Set]. To edit limits at runtime, use the [Registry] of an embedded node instead of creating one.
 package limits

@@ -10,6 +10,29 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
+// Adding a field to limits
+//
+// A field is a row of the table in this file, a member of Spec for the value as written, and a member of Terms for
+// the stored value. The row adds the field to the limits file, the admin API, inline checks over HTTP and the flags of
+// "tokenring limits set". If few entries use the field, store it in ExtraTerms and parsedExtras instead of Terms. If
+// its text needs parsing, pass it through parseOnce in extrasOf, and report the error in Entry.validateExtras.
+//
+// Nodes of different releases exchange edits. An older node drops the fields that it does not know, and forwards the
+// rest. So a new field needs a constant in internal/protocol, and a case in Terms.ownerNeeds, or in Terms.needs if it
+// does not affect how a check is decided. TestEachTermHasAVersion fails until a new member of Terms has a version. A
+// command that uses the field is then rejected until all members support that version, and the error names those that
+// do not. While an active limit has the field, older nodes cannot join. Each Rule states the version that it needs, so
+// a limit from a file is not enforced beside older nodes either.
+//
+// An older binary may still read the field from a journal after a downgrade. Released binaries take an entry without
+// known parameters for a burst of 0, so a new kind of limit must also store a fallback in fields that they know.
+// TestOlderReadersAllowSomething needs a row for each new field. This binary skips an entry that has unknown fields and
+// no known parameters.
+//
+// A new member of Entry that no rule depends on is likewise written only when all members support it, and must come
+// last in the struct. An older node may drop it from a copy that it sends back. Of two copies that differ only in this
+// member, the shorter one wins on all nodes, so they still agree.
+
 // A Scope is a set of the contexts in which a field is valid.
 type Scope uint8
 

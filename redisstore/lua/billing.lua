@@ -149,7 +149,7 @@ local function billed(held, begin, stop, locked, restored)
     local counts = spent or restored
     local gone, last = math.max(counts and stop or 0, (unlocks or 0) * 1000), counts and stop or pstop or 0
     if day > 0 then gone = math.max(gone, last + longest) end
-    if not spent and (restored or pused == 0) then -- memory keeps such a tombstone for up to Period.length
+    if not spent and (restored or pused == 0) then -- memory keeps such a tombstone for up to Period.Length
       local length = stop - begin
       length = day > 0 and 63 * 24 * hour or length >= shortest and longest or length + math.min(length, 24 * hour)
       gone = math.max(gone, last + math.min(keep, length))

@@ -7,7 +7,7 @@ import (
 )
 
 // An Answer is the response to a check. If the check has several limits, it describes the one that
-// denied it, or otherwise about the one that is closest to that. [Answer.Results] has all.
+// denied it, or else the one that is closest to denying it. [Answer.Results] has all.
 type Answer struct {
 	Allowed      bool
 	Limit        string        // name of the limit

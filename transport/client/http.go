@@ -37,10 +37,9 @@ type HTTPConfig struct {
 // the request can never be allowed. If the check has an invalid key, limit name, cost, plan or billing day, the
 // response is 400. If Choose sets MaxWait, a request that has reserved its tokens is delayed until they are there.
 //
-// If no node responds, Config.OnFailure decides: the request passes with Allow, and gets 429 with
-// Deny, and with 503 with Fail. If the nodes refuse to check it, because its limit is not defined, they are
-// too old for costs or this service is no trusted caller, it passes with Allow and is answered with 503
-// otherwise.
+// If no node responds, Config.OnFailure decides: the request passes with Allow, gets 429 with Deny, and gets 503 with
+// Fail. If the nodes refuse to check it, because its limit is not defined, they are too old for costs or this service is
+// not a trusted caller, it passes with Allow and gets 503 otherwise.
 //
 // It panics if config.Limit cannot be the name of a limit.
 func (c *Client) Middleware(config HTTPConfig) func(http.Handler) http.Handler {
