@@ -30,6 +30,8 @@
 //	  warnings.go     settings that are valid, but probably a mistake
 //	Resolving a check
 //	  set.go          Set: all limits at one moment
+//	  lookup.go       finding and listing entries as operators see them
+//	  hidden.go       the rule that a limit had before it was blocked or made unlimited
 //	  match.go        which overrides, bans and grants cover a key or an IP address
 //	  rule.go         Rule: the parameters for one key
 //	  plans.go        plans and billing
@@ -42,7 +44,8 @@
 //	  reload.go       edits from a changed limits file
 //	  guard.go        the safety checks that every edit must pass
 //	  changes.go      before-and-after views, for dry runs and the audit log
-//	  sync.go         replication of edits, and edits made before a node reaches its cluster
+//	  sync.go         replication of edits
+//	  isolation.go    edits made before a node reaches its cluster
 //	  journal.go      persistence on disk
 //	  older_nodes.go  protocol versions, and compatibility with other releases
 //

@@ -9,7 +9,7 @@ import (
 )
 
 // Memberlist probes members over UDP, and falls back to TCP. A firewall that blocks UDP therefore goes unnoticed: the
-// nodes find each other, but updates spread only through the periodic state exchanges over TCP. The rest of this file
+// nodes find each other, but updates spread only through the periodic state exchanges over TCP. This file
 // detects and reports that.
 
 // udpBlockedAfter is the number of consecutive probes that must succeed only over TCP before UDP counts as blocked. A
