@@ -63,7 +63,7 @@ func removeLimit(c *cobra.Command, p *adminPort, name, key string) error {
 		editNotes
 	}
 	answer, err := p.read(c.Context(), http.MethodDelete, path, nil, &body, func() bool { return body.Deleted })
-	if refused, ok := errors.AsType[*refusedError](err); ok && refused.code == "not_found" {
+	if refused, ok := errors.AsType[*refusedError](err); ok && refused.code == "not_found" && refused.reason == "" {
 		return fmt.Errorf("%w: %s shows its overrides", err, p.command("limits get "+name))
 	} else if err != nil {
 		return err

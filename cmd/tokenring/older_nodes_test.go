@@ -77,3 +77,13 @@ func TestUnknownFieldOfAPlanIsTheUsersMistake(t *testing.T) {
 		}
 	}
 }
+
+// A missing route is no missing override, although both have the code not_found.
+func TestRemovalAdvisesOnlyOnAMissingOverride(t *testing.T) {
+	for members, advises := range map[string]bool{`"no such override"`: true, `"no such path","reason":"unknown_admin_path"`: false} {
+		code, _, errs := runAt(t, refusingNode(t, "not_found", members), "--admin", "limits", "rm", "api", "--key", "k")
+		if code == 0 || strings.Contains(errs, "shows its overrides") != advises {
+			t.Errorf("%s: exit code %d and %q, want the advice: %t", members, code, errs, advises)
+		}
+	}
+}

@@ -15,19 +15,24 @@ import (
 // those about lost packets, need no action from an operator. The logger also parses the lines for two things that
 // memberlist reports nowhere else: rejected messages, and members that respond only over TCP.
 func (m *Members) memberlistLogger() *log.Logger {
-	return log.New(logWriter{m.config.Logger, m.config.Refused, &m.table}, "", 0)
+	return log.New(logWriter{m.config.Logger, m.config.Refused, &m.table, m.config.AcceptPlain}, "", 0)
 }
 
 type logWriter struct {
 	logger  *slog.Logger
 	refused *refusals.Log
 	table   *memberTable
+	// acceptsPlain is set if memberlist reads a packet that it cannot decrypt as plain text, and so reports a syntax error.
+	acceptsPlain bool
 }
 
 func (w logWriter) Write(line []byte) (int, error) {
 	text := string(bytes.TrimSpace(line))
 	w.logger.Debug(text)
 	if from, what, ok := parseRefusal(text); ok {
+		if w.acceptsPlain {
+			what += " (with --accept-plain, this can mean that the sender encrypts with a key that --gossip-keys lacks)"
+		}
 		w.refused.Add(from, refusals.Gossip, errors.New(what))
 	}
 	if name, ok := parseTCPOnlyProbe(text); ok {

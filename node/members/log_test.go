@@ -1,7 +1,9 @@
 package members
 
 import (
+	"fmt"
 	"log/slog"
+	"strings"
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -46,4 +48,17 @@ func counted(t *testing.T, r prometheus.Gatherer, k refusals.Kind) float64 {
 		}
 	}
 	return 0
+}
+
+// A node that accepts plain text takes a packet with an unknown key for a malformed one. Its warning names the likely cause.
+func TestUnknownKeyIsNamedBesidePlainText(t *testing.T) {
+	for _, acceptsPlain := range []bool{false, true} {
+		var out strings.Builder
+		refused := refusals.New(prometheus.NewRegistry(), slog.New(slog.NewTextHandler(&out, nil)))
+		w := logWriter{logger: slog.New(slog.DiscardHandler), refused: refused, acceptsPlain: acceptsPlain}
+		fmt.Fprintln(w, "[ERR] memberlist: Failed to decode indirect ping request: msgpack decode error from=192.0.2.1:7946")
+		if !strings.Contains(out.String(), "msgpack") || strings.Contains(out.String(), "--gossip-keys") != acceptsPlain {
+			t.Errorf("accepts plain text: %v: the warning is %q", acceptsPlain, &out)
+		}
+	}
 }

@@ -36,7 +36,11 @@ func (l BrokenLink) String() string {
 	if l.Slow {
 		fault = "slow"
 	}
-	return fmt.Sprintf("the link from %s to the %s port of %s at %s is %s: %s", l.From, l.Port, l.To, l.Addr, fault, way)
+	target := l.To
+	if l.Addr != "" {
+		target += " at " + l.Addr
+	}
+	return fmt.Sprintf("the link from %s to the %s port of %s is %s: %s", l.From, l.Port, target, fault, way)
 }
 
 // A SlowMember keeps responding late to some nodes, and no relay does better.

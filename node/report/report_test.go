@@ -209,3 +209,10 @@ func TestEvents(t *testing.T) {
 		t.Errorf("%d events, the last is %+v", len(got), got[len(got)-1])
 	}
 }
+
+func TestBrokenLinkWithoutAnAddress(t *testing.T) {
+	got := BrokenLink{From: "a", To: "b", Port: "gossip"}.String()
+	if want := "the link from a to the gossip port of b is broken: no member can relay it"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
