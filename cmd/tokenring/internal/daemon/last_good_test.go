@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/tokenring/tokenring/node/datadir"
+	"github.com/tokenring/tokenring/test/alloc"
 	"github.com/tokenring/tokenring/test/certs"
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
@@ -77,6 +78,7 @@ func TestLastGoodLimitsFromDisk(t *testing.T) {
 }
 
 func TestLastGoodLimitsFromTheCluster(t *testing.T) {
+	alloc.SkipUnderRace(t) // it makes parsing 2 MB ten times slower; TestLastGoodLimitsAreNotStale transfers a file under it
 	long.Only(t)
 	t.Parallel()
 	dir := t.TempDir()
