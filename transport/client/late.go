@@ -25,12 +25,16 @@ var errExpired = errors.New("the check has reached the node after its deadline")
 // unsent is the id of a request until the mux has sent it.
 const unsent = math.MaxUint64
 
-// setClock notes the node's clock for the stream, in milliseconds.
-func (l *link) setClock(ms int64) { l.clockOffset.Store(ms - time.Since(l.born).Milliseconds()) }
+// setClock records the node's clock for the stream, which the node has rounded down to milliseconds.
+func (l *link) setClock(ms int64) {
+	l.clockOffset.Store(int64(time.Duration(ms)*time.Millisecond - time.Since(l.born)))
+}
 
-// deadlineIn returns a time in the future on that clock.
+// deadlineIn returns the last millisecond on that clock that ends within d. The node accepts a take throughout that
+// millisecond, so rounding up would let it count one whose caller has just given up.
 func (l *link) deadlineIn(d time.Duration) int64 {
-	return max((time.Since(l.born)+d).Milliseconds()+l.clockOffset.Load(), 1)
+	at := time.Since(l.born) + time.Duration(l.clockOffset.Load()) + d
+	return max(at.Milliseconds()-1, 1)
 }
 
 func isExpired(r *tokenringv1.CheckResponse) bool {

@@ -3,6 +3,7 @@ package client
 import (
 	"testing"
 	"testing/synctest"
+	"time"
 )
 
 // That happens if the client's estimate of the node's clock is wrong.
@@ -40,4 +41,24 @@ func TestDroppedTakeThatWasServedIsCharged(t *testing.T) {
 			t.Errorf("%d tokens were spent during the stall and %d after it, expected 1 and 2", before, after)
 		}
 	})
+}
+
+// The node accepts a take while its clock, in whole milliseconds, has not passed the deadline. That must end before the caller
+// gives up, however the two clocks are rounded, and only a moment before.
+func TestDeadlineEndsBeforeTheCallerGivesUp(t *testing.T) {
+	const timeout, step = 100 * time.Millisecond, 250 * time.Microsecond
+	for i := range time.Duration(4 * 4 * 4) {
+		synctest.Test(t, func(t *testing.T) {
+			l := &link{born: time.Now()}
+			time.Sleep(i % 4 * step)
+			streamBegan := time.Now()
+			time.Sleep(time.Second + i/4%4*step)
+			l.setClock(time.Since(streamBegan).Milliseconds())
+			time.Sleep(i / 16 * step)
+			dropsFrom := streamBegan.Add(time.Duration(l.deadlineIn(timeout)+1) * time.Millisecond)
+			if early := timeout - time.Until(dropsFrom); early < 0 || early >= 2*time.Millisecond {
+				t.Errorf("case %d: the node drops the take from %v before the timeout on, want 0 to 2ms", int(i), early)
+			}
+		})
+	}
 }

@@ -54,7 +54,7 @@ type link struct {
 	probing atomic.Bool
 	retired atomic.Bool // its name no longer has this address
 
-	clockOffset atomic.Int64 // see late.go
+	clockOffset atomic.Int64 // nanoseconds from the time since born to the node's clock; see late.go
 	late        lateChecks
 
 	node   atomic.Pointer[string] // id of the node at the end of the stream; nil if that is not known
