@@ -154,14 +154,20 @@ func (s *farSite) sendWaves(t *testing.T, w wave) {
 }
 
 // awaitCloses waits until the node has responded to each close. With so few ports, a short stall of the node would use them up.
+//
+// It looks at the node's end of each connection. The gateway's end can stay in FIN-WAIT-2 for a minute if it misses the node's
+// single reset, and sendWaves shows whether enough ports are left.
 func awaitCloses(t *testing.T) {
 	t.Helper()
-	wait.For(t, harness.Slow, "the node to close its connections", func() bool {
-		out, err := exec.Command(testneed.Program(t, "ss"), "-Htn", "state", "fin-wait-1", "state", "fin-wait-2", "dst", farNode).Output()
+	exists := func(state, end string) bool {
+		out, err := exec.Command(testneed.Program(t, "ss"), "-Htn", "state", state, end, farNode).Output()
 		if err != nil {
 			t.Fatal(err)
 		}
-		return len(out) == 0
+		return len(out) > 0
+	}
+	wait.For(t, harness.Slow, "the node to close its connections", func() bool {
+		return !exists("fin-wait-1", "dst") && !exists("close-wait", "src")
 	})
 }
 
