@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/internal/protocol"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/ownership"
+	"github.com/tokenring/tokenring/node/protocol"
 	"github.com/tokenring/tokenring/ring"
 )
 

@@ -11,7 +11,7 @@ import (
 
 // The pages for contributors name only paths that exist, and only functions that the named files have.
 func TestContributorPagesMatchTheCode(t *testing.T) {
-	paths := regexp.MustCompile("`((?:bucket|cmd|internal|node|proto|redisstore|test|transport)/[\\w/.]+)`")
+	paths := regexp.MustCompile("`((?:bucket|cmd|node|proto|redisstore|test|transport)/[\\w/.]+)`")
 	names := regexp.MustCompile("`(?:\\w+\\.)?(\\w+)`")
 	for _, page := range []string{"docs/internals/architecture.md", "CONTRIBUTING.md"} {
 		text, err := os.ReadFile("../" + page)

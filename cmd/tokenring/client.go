@@ -25,7 +25,7 @@ import (
 
 	"github.com/tokenring/tokenring/cmd/tokenring/internal/daemon"
 	"github.com/tokenring/tokenring/input"
-	"github.com/tokenring/tokenring/internal/apierror"
+	"github.com/tokenring/tokenring/transport/apierror"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/tokenring/tokenring/internal/apierror"
+	"github.com/tokenring/tokenring/transport/apierror"
 )
 
 // These match the error messages of releases up to v0.4.0.

@@ -18,7 +18,7 @@ import (
 // its text needs parsing, pass it through parseOnce in extrasOf, and report the error in Entry.validateExtras.
 //
 // Nodes of different releases exchange edits. An older node drops the fields that it does not know, and forwards the
-// rest. So a new field needs a constant in internal/protocol, and a case in Terms.ownerNeeds, or in Terms.needs if it
+// rest. So a new field needs a constant in node/protocol, and a case in Terms.ownerNeeds, or in Terms.needs if it
 // does not affect how a check is decided. TestEachTermHasAVersion fails until a new member of Terms has a version. A
 // command that uses the field is then rejected until all members support that version, and the error names those that
 // do not. While an active limit has the field, older nodes cannot join. Each Rule states the version that it needs, so

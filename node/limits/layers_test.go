@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/internal/protocol"
+	"github.com/tokenring/tokenring/node/protocol"
 	"github.com/tokenring/tokenring/test/alloc"
 	"github.com/tokenring/tokenring/test/long"
 )

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tokenring/tokenring/internal/protocol"
+	"github.com/tokenring/tokenring/node/protocol"
 )
 
 // exchange gives each registry the edits of all others.

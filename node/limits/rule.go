@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/internal/protocol"
+	"github.com/tokenring/tokenring/node/protocol"
 )
 
 // A Policy is a failure policy: it decides a check if the key's owner does not respond in time.

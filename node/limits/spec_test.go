@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/internal/protocol"
+	"github.com/tokenring/tokenring/node/protocol"
 )
 
 func kind(t *testing.T, text string, burst int64) bucket.Limit {

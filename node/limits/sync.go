@@ -8,7 +8,7 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/tokenring/tokenring/internal/protocol"
+	"github.com/tokenring/tokenring/node/protocol"
 )
 
 // maxMessageBytes is the approximate size at which edits are split into another message. Other nodes accept 20 MB,

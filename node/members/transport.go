@@ -15,7 +15,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/tokenring/tokenring/internal/protocol"
+	"github.com/tokenring/tokenring/node/protocol"
 )
 
 // gossipTransport is the top of the stack of transports that memberlist uses. It sets a deadline on outgoing

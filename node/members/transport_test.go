@@ -9,7 +9,7 @@ import (
 	"testing"
 	"testing/iotest"
 
-	"github.com/tokenring/tokenring/internal/protocol"
+	"github.com/tokenring/tokenring/node/protocol"
 	"github.com/tokenring/tokenring/test/wait"
 )
 

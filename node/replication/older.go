@@ -6,10 +6,10 @@ import (
 	"slices"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/internal/protocol"
 	"github.com/tokenring/tokenring/node/datadir"
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/node/ownership"
+	"github.com/tokenring/tokenring/node/protocol"
 )
 
 // older has what only nodes before protocol.Ledgers need. They send what is on their disks only on request, and their

@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/internal/protocol"
 	"github.com/tokenring/tokenring/node/ownership"
+	"github.com/tokenring/tokenring/node/protocol"
 )
 
 // This file moves stashes and writers between nodes. docs/internals/merging.md explains both.

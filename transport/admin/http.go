@@ -16,11 +16,11 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/input"
-	"github.com/tokenring/tokenring/internal/apierror"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/node/usage"
+	"github.com/tokenring/tokenring/transport/apierror"
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/internal/audit"
 	"github.com/tokenring/tokenring/transport/internal/turns"

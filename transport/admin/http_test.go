@@ -15,8 +15,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/tokenring/tokenring/internal/apierror"
 	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/transport/apierror"
 )
 
 // The bodies that are too large never end, so a node that waited for them would not respond.

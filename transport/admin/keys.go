@@ -15,10 +15,10 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/input"
-	"github.com/tokenring/tokenring/internal/protocol"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/members"
+	"github.com/tokenring/tokenring/node/protocol"
 	"github.com/tokenring/tokenring/node/usage"
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/internal/admission"

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tokenring/tokenring/internal/apierror"
+	"github.com/tokenring/tokenring/transport/apierror"
 	"github.com/tokenring/tokenring/transport/internal/openapi"
 	"github.com/tokenring/tokenring/transport/request"
 )

@@ -8,8 +8,8 @@ import (
 	"net"
 	"time"
 
-	"github.com/tokenring/tokenring/internal/protocol"
 	"github.com/tokenring/tokenring/node/members"
+	"github.com/tokenring/tokenring/node/protocol"
 	"github.com/tokenring/tokenring/node/report"
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 )

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/internal/protocol"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/members"
+	"github.com/tokenring/tokenring/node/protocol"
 	"github.com/tokenring/tokenring/node/refusals"
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 	"github.com/tokenring/tokenring/transport/internal/relay"

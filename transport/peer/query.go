@@ -7,8 +7,8 @@ import (
 	"net"
 	"time"
 
-	"github.com/tokenring/tokenring/internal/protocol"
 	"github.com/tokenring/tokenring/node/members"
+	"github.com/tokenring/tokenring/node/protocol"
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 )
 

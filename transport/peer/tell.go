@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/tokenring/tokenring/internal/protocol"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/members"
+	"github.com/tokenring/tokenring/node/protocol"
 	"github.com/tokenring/tokenring/node/replication"
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 )

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/internal/protocol"
 	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/node/protocol"
 	"github.com/tokenring/tokenring/node/usage"
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 	"github.com/tokenring/tokenring/ring"

@@ -8,9 +8,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tokenring/tokenring/internal/protocol"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/members"
+	"github.com/tokenring/tokenring/node/protocol"
 	"github.com/tokenring/tokenring/transport/internal/turns"
 )
 

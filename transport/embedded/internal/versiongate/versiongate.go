@@ -16,7 +16,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/tokenring/tokenring/internal/protocol"
+	"github.com/tokenring/tokenring/node/protocol"
 )
 
 // rollbackWindow is how long the cluster must be without nodes of older releases before they are refused when they

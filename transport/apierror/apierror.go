@@ -1,4 +1,7 @@
 // Package apierror defines the JSON of HTTP error responses, for the nodes that write it and the CLI that reads it.
+//
+// Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
+// [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
 package apierror
 
 // A Body is the body of an error response.

@@ -8,7 +8,10 @@
 //	}
 //
 // To add a feature that an older node would misread, add a block for the next version and raise [Max], unless the highest
-// version has not been released yet. A released constant never changes its value.
+// version has not been released yet. The constant of a released feature never changes its value.
+//
+// Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
+// [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
 package protocol
 
 // The range of versions that this binary supports. Min is that of the first release, since clusters are upgraded node by node
