@@ -80,7 +80,8 @@ func (s *Store) checkBytes(tb testing.TB) {
 		for at := range sh.entries {
 			bytes += sh.size(at)
 		}
-		if sums[s.byteCount(sh.role)] += bytes; bytes != sh.account.bytes {
+		sums[s.byteCount(sh.role)] += bytes
+		if bytes != sh.account.bytes {
 			tb.Errorf("shard %d counts %d bytes and has %d", i, sh.account.bytes, bytes)
 		}
 		sh.mu.Unlock()

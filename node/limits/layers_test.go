@@ -186,7 +186,8 @@ func TestLayersBesideOlderNodes(t *testing.T) {
 			t.Errorf("a ban needs version %d", required)
 		}
 		unban(t, r, "k")
-		if older = []string{"old"}; required >= protocol.Layers || r.Digest() != digest {
+		older = []string{"old"}
+		if required >= protocol.Layers || r.Digest() != digest {
 			t.Errorf("after the unban, nodes need version %d, or differ from this one", required)
 		}
 	})

@@ -479,7 +479,8 @@ func TestClonesOfATableStayApart(t *testing.T) {
 		table, model := tables[i].clone(), maps.Clone(models[i])
 		for j := range 100 {
 			key := fmt.Sprint((i*100 + j) * 7 % 1500)
-			if model[key] = new(override); (i+j)%4 == 0 {
+			model[key] = new(override)
+			if (i+j)%4 == 0 {
 				delete(model, key)
 			}
 			table.set(key, model[key])

@@ -365,7 +365,8 @@ func TestAJoiningNodeWaitsWhileDataArrives(t *testing.T) {
 			s := m.syncer
 			for _, o := range c.transfers {
 				end := s.beginTransfer()
-				if time.Sleep(2 * syncTimeout); s.isSynced() || s.needsSource() {
+				time.Sleep(2 * syncTimeout)
+				if s.isSynced() || s.needsSource() {
 					t.Errorf("%s: the node does not wait for a running transfer", name)
 				}
 				end(o)
