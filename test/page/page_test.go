@@ -344,6 +344,8 @@ func TestPageFromAnotherMachine(t *testing.T) {
 	run("ip", "netns", "add", host)
 	t.Cleanup(func() { run("ip", "netns", "del", host) })
 	run("ip", "link", "add", link, "type", "veth", "peer", "name", "eth0", "netns", host)
+	// Chromium aborts its requests when the machine gains an address, and a link-local one appears a second or two later.
+	run("ip", "link", "set", link, "addrgenmode", "none")
 	run("ip", "addr", "add", here+"/30", "dev", link)
 	run("ip", "link", "set", link, "up")
 	for _, command := range []string{"link set lo up", "addr add " + there + "/30 dev eth0", "link set eth0 up"} {
