@@ -30,6 +30,9 @@ func (s *Store) takeAdvisory(t *Take) (o Outcome) {
 		Limit: t.Limit, Version: t.Version, Since: t.Since, Own: t.Own, Replace: t.Replace, Planned: t.Planned,
 		AnchorDay: t.AnchorDay, Tier: t.Tier, DryCost: t.DryCost, MaxWait: t.MaxWait,
 	}
+	if cell.Locked(now) {
+		dryRun.MaxWait = 0 // a replica cannot reserve a start after a pause, and the failure policy would start earlier
+	}
 	r, _ := cell.Apply(dryRun.request(), now)
 	o.Decision = Decision(r.Decision)
 	if o.Allowed || o.LockedFor > 0 {

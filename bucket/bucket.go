@@ -13,7 +13,7 @@
 // The algorithms are in internal/algo, the merge rules in internal/ledger, and the periods of quotas in internal/calendar.
 //
 //	Job                        Files
-//	deciding a check           store.go, then commit.go; advisory.go, prefetch.go
+//	deciding a check           store.go, then commit.go; linked.go, advisory.go, prefetch.go
 //	public types               take.go, op.go, limit.go, period.go, state.go
 //	hash table, ownership      shard.go, role.go
 //	replication, on the owner  tracking.go, journal.go

@@ -1,6 +1,8 @@
 package bucket
 
 import (
+	"time"
+
 	"github.com/tokenring/tokenring/bucket/internal/algo"
 	"github.com/tokenring/tokenring/bucket/internal/calendar"
 )
@@ -9,8 +11,9 @@ import (
 // token bucket without options takes a fast path. The caller holds the lock.
 func (s *shard) apply(i int, t *Take, now calendar.Moment, o *Outcome) (grown int64) {
 	b := &s.entries[i]
-	if t.Cost < 0 || t.DryCost != 0 || !b.IsPlain((*algo.Limit)(&t.Limit), t.Version, s.writer) {
-		return s.applyRequest(i, t, now, o)
+	isPlainOp := t.Cost >= 0 && t.DryCost == 0 && t.Pause == 0
+	if !isPlainOp || !b.IsPlain((*algo.Limit)(&t.Limit), t.Version, s.writer) {
+		return s.applyRequest(i, t, 0, now, o)
 	}
 	changed := b.TakePlain(t.Cost, t.Charge, now.Mono, (*algo.Decision)(&o.Decision))
 	if changed && s.tracked&^trackLog != 0 { // only replicas need the change: a plain rate is never logged to disk
@@ -23,9 +26,11 @@ func (s *shard) apply(i int, t *Take, now calendar.Moment, o *Outcome) (grown in
 // building a Change for each check.
 var levelChange = algo.Change{Scope: algo.LevelChanged}
 
-// applyRequest is the general path of apply, for every kind of limit and operation.
-func (s *shard) applyRequest(i int, t *Take, now calendar.Moment, o *Outcome) (grown int64) {
+// applyRequest is the general path of apply, for every kind of limit and operation. start is how long a take has to
+// wait at least.
+func (s *shard) applyRequest(i int, t *Take, start time.Duration, now calendar.Moment, o *Outcome) (grown int64) {
 	req := t.request()
+	req.Start = start
 	req.Writer = s.writer
 	if req.Op == algo.OpRelease {
 		req.Strays = s.account.store.strays

@@ -3,7 +3,7 @@ package bucket
 import "github.com/tokenring/tokenring/bucket/internal/algo"
 
 // An Op is what a [Take] does to its bucket. The released Go API and the peer protocol carry it in the fields Cost,
-// Charge and Lease. [OpOf] decodes them.
+// Charge, Lease and Pause. [Take.Op] decodes them.
 type Op uint8
 
 // The operations.
@@ -16,7 +16,8 @@ const (
 	OpAcquire = Op(algo.OpAcquire) // takes a slot under a new lease
 	OpRenew   = Op(algo.OpRenew)   // extends a lease
 	OpRelease = Op(algo.OpRelease) // ends a lease
-	OpUnlock  = Op(algo.OpUnlock)  // ends a lockout, in which all checks of a key are denied
+	OpUnlock  = Op(algo.OpUnlock)  // ends a lockout or a pause, in which all checks of a key are denied
+	OpPause   = Op(algo.OpPause)   // denies a key for a time: see Take.Pause
 )
 
 // A Permission is what a client needs for an operation.
@@ -44,6 +45,7 @@ var opRules = [...]struct {
 	OpRenew:   {name: "renew", needs: LeaseHolder, retry: true, owe: true},
 	OpRelease: {name: "release", needs: LeaseHolder, retry: true, owe: true},
 	OpUnlock:  {name: "unlock", needs: TrustedCaller},
+	OpPause:   {name: "pause", needs: TrustedCaller, retry: true, owe: true},
 }
 
 // Ops returns all operations.
@@ -54,8 +56,8 @@ func Ops() (all []Op) {
 	return all
 }
 
-// OpOf returns the operation that these fields of a [Take] encode. A lease takes precedence, so a negative cost with a
-// lease is never a refund.
+// OpOf returns the operation that these fields of a [Take] without a Pause encode. A lease takes precedence, so a
+// negative cost with a lease is never a refund.
 func OpOf(cost int64, charge bool, lease LeaseID) Op {
 	leased := lease != LeaseID{}
 	switch {
@@ -79,8 +81,13 @@ func OpOf(cost int64, charge bool, lease LeaseID) Op {
 	return OpTake
 }
 
-// Op returns the operation that the fields Cost, Charge and Lease encode.
-func (t *Take) Op() Op { return OpOf(t.Cost, t.Charge, t.Lease) }
+// Op returns the operation that the fields Cost, Charge, Lease and Pause encode.
+func (t *Take) Op() Op {
+	if t.Pause > 0 {
+		return OpPause
+	}
+	return OpOf(t.Cost, t.Charge, t.Lease)
+}
 
 func (op Op) String() string { return opRules[op].name }
 

@@ -209,7 +209,7 @@ func (r *recorder) take(s *bucket.Store) {
 	if r.oneIn(4) {
 		r.period = o.Period
 	}
-	fmt.Fprintln(&r.log, t.Op(), t.Key[:1], t.Wanted(), describeLimit(t.Limit), o.Decision, o.Usage, o.Err)
+	fmt.Fprintln(&r.log, t.Op(), t.Key[:1], t.Wanted(), describeLimit(t.Limit), describeDecision(o.Decision), o.Usage, o.Err)
 }
 
 func (r *recorder) replicate() {
@@ -251,7 +251,7 @@ func (r *recorder) print(label string, states []bucket.State) {
 	slices.SortFunc(states, func(a, b bucket.State) int { return cmp.Compare(a.Key, b.Key) })
 	for _, st := range states {
 		fmt.Fprintln(&r.log, label, st.Key[:1], describeLimit(st.Limit), st.Version, st.Deficit, st.After(r.pace).Deficit, st.Common,
-			st.End, st.Writer, st.Written, st.Lock, fmt.Sprintf("%x,%x,%x,%x", st.Leases, st.Forked, st.Ledger, st.History))
+			st.End, st.Writer, st.Written, describeLock(st.Lock), fmt.Sprintf("%x,%x,%x,%x", st.Leases, st.Forked, st.Ledger, st.History))
 	}
 }
 
@@ -259,3 +259,10 @@ func describeLimit(l bucket.Limit) string {
 	tokens, per := l.Rate()
 	return fmt.Sprintf("[%s %d/%v %d %v %v]", l.Kind(), tokens, per, l.Burst(), l.Options(), l.Billing())
 }
+
+// describeDecision and describeLock leave out the field Paused. The recording has no pauses, and is older than that field.
+func describeDecision(d bucket.Decision) string {
+	return fmt.Sprintf("{%v %d %d %v %v %v %v}", d.Allowed, d.Burst, d.Remaining, d.RetryAfter, d.ResetAfter, d.Wait, d.LockedFor)
+}
+
+func describeLock(k bucket.Lock) string { return fmt.Sprintf("{%d %d %v}", k.At, k.Until, k.Lifted) }

@@ -122,13 +122,14 @@ type Tiers string
 // Valid reports whether the text can have come from a store.
 func (s Tiers) Valid() bool { return algo.Tiers(s).Valid() }
 
-// A Lock is the lockout of a key: a time after a denial in which all its checks are denied. It is kept in the key's
-// bucket rather than in a second one, so that the two are always evicted and transferred together. When two versions
-// merge, the later write wins. The zero Lock means no lockout.
+// A Lock is a time in which all checks of a key are denied: a lockout, which a denial begins, or a pause. It is kept in
+// the key's bucket rather than in a second one, so that the two are always evicted and transferred together. When two
+// versions merge, the later write wins. The zero Lock means neither.
 type Lock struct {
-	At     int64 // Unix nanoseconds of the denial that began the lockout, or of the reset that lifted it
+	At     int64 // Unix nanoseconds of the operation that began, extended or lifted it
 	Until  int64 // Unix nanoseconds of its end; if Lifted, the latest end that an older version may have
 	Lifted bool
+	Paused bool // it is a pause: see Take.Pause
 }
 
 // Valid reports whether the lock can have come from a store.

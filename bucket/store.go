@@ -140,14 +140,15 @@ func (s *Store) now() calendar.Moment {
 func (s *Store) Clock() *Clock { return (*Clock)(s.clock) }
 
 // hash returns the hash of a key for the index of a shard. It leaves out the name of the limit: the buckets of one key
-// under several limits nearly always lie in different shards, so they do not collide.
+// lie in different shards, except for the few limits that are colocated.
 func (s *Store) hash(key string) uint32 {
 	h := maphash.String(s.seed, key)
 	return uint32(h ^ h>>32)
 }
 
 // Take decides one check and updates its bucket. If Outcome.Err is ErrNotHeld, ErrFrozen or ErrFull, nothing was
-// decided or charged. An operation that the kind of limit does not support is denied: see [Mismatch].
+// decided or charged. An operation that the kind of limit does not support is denied: see [Mismatch]. Take
+// ignores Take.Linked: see [Store.TakeAll].
 func (s *Store) Take(t *Take) (o Outcome) {
 	if !t.Op().Fits(t.Limit) {
 		return Outcome{Decision: Mismatch(t.Limit)}
@@ -191,20 +192,33 @@ func (s *Store) takeNew(t *Take, hash uint32, o *Outcome) (grown int64) {
 		o.set(t, new(t.request().DecideFull(s.now())), "")
 		return 0
 	}
-	if !algo.Limit(t.Limit).KeepsUsage() {
-		flags, freed := s.reserveForNewKey(new(s.classOf(t)))
-		return s.takeReserved(t, hash, flags, freed, o)
+	r, ok := s.reserveRoom(t, hash)
+	if !ok {
+		o.Err = ErrFull
+		return 0
 	}
-	if s.admitBilled(t, hash) {
-		return s.takeReserved(t, hash, 0, 0, o)
+	return s.takeReserved(t, hash, r, o)
+}
+
+// A room is reserved for one new bucket, which is already counted in Store.keys.
+type room struct {
+	flags uint8 // for the new bucket
+	freed int64 // bytes that were evicted for it
+}
+
+// reserveRoom reserves room for the new bucket of a take. It fails only for a quota that is kept for invoices. The
+// caller holds no lock.
+func (s *Store) reserveRoom(t *Take, hash uint32) (r room, ok bool) {
+	if algo.Limit(t.Limit).KeepsUsage() {
+		return r, s.admitBilled(t, hash)
 	}
-	o.Err = ErrFull
-	return 0
+	r.flags, r.freed = s.reserveForNewKey(new(s.classOf(t)))
+	return r, true
 }
 
 // takeReserved inserts a bucket for which room is reserved, and decides the check. It cancels the reservation if it
 // inserts nothing. It returns by how many bytes the store has grown, less the bytes that were freed for the bucket.
-func (s *Store) takeReserved(t *Take, hash uint32, flags uint8, freed int64, o *Outcome) (grown int64) {
+func (s *Store) takeReserved(t *Take, hash uint32, r room, o *Outcome) (grown int64) {
 	sh := &s.shards[t.Partition]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
@@ -219,9 +233,9 @@ func (s *Store) takeReserved(t *Take, hash uint32, flags uint8, freed int64, o *
 		s.keys.Add(-1)
 	} else {
 		i = len(sh.entries)
-		grown = sh.insertFull(t, hash, flags, now)
+		grown = sh.insertFull(t, hash, r.flags, now)
 	}
-	return grown + sh.apply(i, t, now, o) - freed
+	return grown + sh.apply(i, t, now, o) - r.freed
 }
 
 // makeRoomAfter evicts buckets, if necessary, after the operation t has added bytes to the store. The caller holds no
@@ -254,7 +268,7 @@ func (s *Store) needsBucket(t *Take) bool {
 	if op.Restores() {
 		return s.needsTombstone(t, op)
 	}
-	return op == OpCharge || (op.Consumes() && t.Cost <= t.Limit.Burst())
+	return op == OpCharge || op == OpPause || (op.Consumes() && t.Cost <= t.Limit.Burst())
 }
 
 // needsTombstone reports whether a refund, reset, unlock or release has to be recorded although its key has no bucket.

@@ -14,7 +14,7 @@ const MaxCost = 1_000_000_000
 // Reset is the special Take.Cost that refills a bucket completely, however many tokens were used.
 const Reset = -1 << 62
 
-// Unlock is the special Take.Cost that ends a lockout (see Options.Lockout), and leaves the usage as it is.
+// Unlock is the special Take.Cost that ends a lockout (see Options.Lockout) or a pause, and leaves the usage as it is.
 const Unlock = Reset + 1
 
 // A Take is one operation on a bucket, as a store sees it. It carries the limit's parameters, because a store has no
@@ -58,6 +58,13 @@ type Take struct {
 	Advisory bool
 	// Notices makes a quota return Outcome.Notice, the record of which usage thresholds were already reported.
 	Notices bool
+	// Colocated says that Partition is that of the key under another limit, so it cannot be computed from Name and Key.
+	Colocated bool
+	// Linked ties this take to the next one, which must have the same partition and another bucket. Linked takes travel
+	// in one message, and [Store.TakeAll] applies all of them or none.
+	Linked bool
+	// Shadow says that a denial of this take does not stop the takes that it is linked with.
+	Shadow bool
 
 	// AnchorDay and Plan are the billing day and the plan that the caller has named. The owner needs them to choose the
 	// parameters from its own version of the limit, which may be newer. A quota stores the day.
@@ -74,6 +81,9 @@ type Take struct {
 	DryCost int64
 	// MaxWait lets a take of a rate reserve tokens that will refill within this time. Options.MaxWait caps it.
 	MaxWait time.Duration
+	// Pause, if above 0, denies the key for this time, unless it is already denied for longer. Cost must be 0. A rate
+	// then resumes with a single token, and lets takes with MaxWait reserve a start after the pause.
+	Pause time.Duration
 
 	Since  int64    // when Limit was last edited, in Unix nanoseconds rounded down to seconds; 0 if unknown
 	Period PeriodID // for a refund: the period in which the tokens were taken; 0 for the current one
@@ -144,12 +154,13 @@ type LeaseID [16]byte
 // A Decision is the result of one check.
 type Decision struct {
 	Allowed    bool
+	Paused     bool          // LockedFor is that of a pause: see Take.Pause
 	Burst      int64         // tokens in a full bucket, under the limit that the bucket uses
 	Remaining  int64         // whole tokens left, from 0 to Burst
 	RetryAfter time.Duration // time until this cost can be allowed; 0 if it was allowed, or Never
 	ResetAfter time.Duration // time until the bucket is full, or Never
 	Wait       time.Duration // how long the caller of an allowed take must wait for reserved tokens: see Take.MaxWait
-	LockedFor  time.Duration // time until the lockout of the key ends; 0 if it is not locked
+	LockedFor  time.Duration // time until the lockout or the pause of the key ends; 0 if it has neither
 }
 
 // An Outcome is a store's response to one check: a decision, or an error that says why there is none.
@@ -159,7 +170,10 @@ type Outcome struct {
 	Usage
 	Customer  *Customer // nil without Take.Recall
 	Notice    Notice
-	LockBegan bool // this check has locked the key out; owners that run older releases never set it
+	LockBegan bool // this check has locked the key out or paused it; owners that run older releases never set it
+	// Withheld says that the take was not applied, because one that it is linked with was denied. Allowed is still the
+	// verdict of its own bucket, and the numbers are those of a peek.
+	Withheld bool
 	// Redeemable says that the quota has a credit, left by a refund that exceeded its usage, and that this operation,
 	// which has an ID, has used none of it. A late retry of the operation may still be offset against the credit: see
 	// Take.Applied. Only the in-memory store sets it, since Redis recognizes retries by itself.
@@ -201,6 +215,7 @@ func (t *Take) fill(req *algo.Request) {
 	req.Cost = t.Cost
 	req.DryCost = t.DryCost
 	req.MaxWait = t.MaxWait
+	req.Pause = t.Pause
 	req.Age = t.Age
 	req.Applied = t.Applied
 	req.Held = t.Held

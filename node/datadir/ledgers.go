@@ -21,6 +21,7 @@ const (
 	hasOptions
 	hasLock
 	isLifted
+	isPaused // older releases ignore it, and read the pause as a lockout
 )
 
 // A ledgerEncoder writes the ledgers of one list of buckets.
@@ -64,6 +65,9 @@ func (e *ledgerEncoder) bucket(st *bucket.State) {
 	if st.Lock.Lifted {
 		flags |= isLifted
 	}
+	if st.Lock.Paused {
+		flags |= isPaused
+	}
 	var head [binary.MaxVarintLen64]byte
 	e.body = slices.Insert(e.body, at, binary.AppendUvarint(head[:0], flags)...)
 }
@@ -96,7 +100,7 @@ func (f *fields) ledgers(states []bucket.State) {
 			}
 		}
 		if flags&hasLock != 0 {
-			st.Lock = bucket.Lock{At: f.signed(), Until: f.signed(), Lifted: flags&isLifted != 0}
+			st.Lock = bucket.Lock{At: f.signed(), Until: f.signed(), Lifted: flags&isLifted != 0, Paused: flags&isPaused != 0}
 		}
 		fitsLimit := st.Gone || (err == nil && st.History.Valid(st.Limit))
 		if !fitsLimit || !st.Ledger.Valid() || !st.Lock.Valid() {

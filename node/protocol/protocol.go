@@ -18,7 +18,7 @@ package protocol
 // from any release.
 const (
 	Min = v3
-	Max = v6
+	Max = v7
 )
 
 const (
@@ -26,6 +26,7 @@ const (
 	v4 = 4 // release v0.2.0
 	v5 = 5 // release v0.3.0
 	v6 = 6 // release v0.4.0
+	v7 = 7
 )
 
 // Version 3.
@@ -86,4 +87,12 @@ const (
 	GapRegister = v6
 	// SlotPlacement lets a cluster place Redis keys by their hash slot.
 	SlotPlacement = v6
+)
+
+// Version 7.
+const (
+	// Colocation adds colocate_with: buckets in the partition of another limit, and takes that are decided together.
+	Colocation = v7
+	// Pauses adds max_pause, and the operation that pauses a key.
+	Pauses = v7
 )

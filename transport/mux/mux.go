@@ -64,6 +64,9 @@ type Config[Q, A any] struct {
 	Tag func(q Q, number uint64, left time.Duration) Q
 	// Number returns the number that an answer carries.
 	Number func(A) uint64
+	// Linked reports whether a question must travel in the same message as the next one of its call. It may be nil. Only a
+	// series that is longer than MaxBatch is split.
+	Linked func(*Q) bool
 
 	MaxBatch    int           // most questions in one message; by default 512
 	MaxTurn     int           // most questions of one call in a turn; by default 16
@@ -304,7 +307,10 @@ func (m *Mux[Q, A]) batch(into []Q) []Q {
 			c.queued = false // its caller has given up, or is about to
 			continue
 		}
-		turn := min(m.config.MaxTurn, m.config.MaxBatch-len(into), len(c.questions)-c.sent)
+		turn := m.turnOf(c.questions[c.sent:], m.config.MaxBatch-len(into))
+		if turn == 0 {
+			break // the call stays first in the queue, for the next message
+		}
 		for range turn {
 			into = append(into, m.config.Tag(c.questions[c.sent], m.first+uint64(len(m.pending)), left))
 			m.pending = append(m.pending, inFlight[Q, A]{c, c.round, c.sent})
@@ -323,6 +329,27 @@ func (m *Mux[Q, A]) batch(into []Q) []Q {
 	}
 	m.callWriter(now)
 	return into
+}
+
+// turnOf returns how many of the unsent questions of a call go into a message that has room for so many more. It is 0 if
+// the first ones are linked and need a message with more room.
+func (m *Mux[Q, A]) turnOf(unsent []Q, room int) int {
+	turn := min(m.config.MaxTurn, room, len(unsent))
+	splitsLink := func(n int) bool { return m.config.Linked != nil && n < len(unsent) && m.config.Linked(&unsent[n-1]) }
+	for longer := turn; longer <= room; longer++ {
+		if !splitsLink(longer) {
+			return longer
+		}
+	}
+	for shorter := turn - 1; shorter > 0; shorter-- {
+		if !splitsLink(shorter) {
+			return shorter
+		}
+	}
+	if room == m.config.MaxBatch {
+		return room
+	}
+	return 0
 }
 
 // deliver hands answers to their calls. It drops answers for which no caller waits.

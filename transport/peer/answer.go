@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -72,6 +73,11 @@ func (a *answerer) answer(ctx context.Context, checks *peerv1.Checks) error {
 		if a.wrong[i] == nil && a.questions[i].isTooLate(delay) {
 			a.wrong[i] = errExpired
 		}
+	}
+	if len(checks.GetLinked()) > 0 {
+		a.refuseLinkedTogether()
+	}
+	for i := range a.questions {
 		if a.wrong[i] != nil {
 			replies.add(a.questions[i].seq, &bucket.Outcome{Err: a.wrong[i]})
 			continue
@@ -93,6 +99,23 @@ func (a *answerer) answer(ctx context.Context, checks *peerv1.Checks) error {
 		a.waiting.Go(func() { a.answerLater(ctx, budget, group) })
 	}
 	return a.send(replies)
+}
+
+// refuseLinkedTogether gives the error of a question to all those that it is linked with, so that none of them is applied.
+func (a *answerer) refuseLinkedTogether() {
+	first := 0
+	for i := range a.questions {
+		if a.questions[i].take.Linked && i+1 < len(a.questions) {
+			continue
+		}
+		linked := a.wrong[first : i+1]
+		if err := cmp.Or(linked...); err != nil {
+			for j := range linked {
+				linked[j] = err
+			}
+		}
+		first = i + 1
+	}
 }
 
 func (a *answerer) send(replies outcomes) error {
@@ -125,24 +148,29 @@ func (f frozenChecks) with(q *question, t bucket.Take) frozenChecks {
 // answerLater waits for the frozen partitions of a group. Halfway, it responds to the checks whose keys are exhausted, since their
 // sender could not use that knowledge after its timeout.
 func (a *answerer) answerLater(ctx context.Context, budget time.Duration, g frozenGroup) {
-	g = a.await(ctx, budget/2, g, func(o *bucket.Outcome) bool { return !errors.Is(o.Err, bucket.ErrFrozen) || o.Exhausted })
+	g = a.await(ctx, budget/2, g, func(o bucket.Outcome) bool { return !errors.Is(o.Err, bucket.ErrFrozen) || o.Exhausted })
 	if len(g.takes) > 0 {
-		a.await(ctx, budget-budget/2, g, func(*bucket.Outcome) bool { return true })
+		a.await(ctx, budget-budget/2, g, func(bucket.Outcome) bool { return true })
 	}
 }
 
 // await waits for the frozen partitions of a group for some time, sends the final outcomes, and returns the other checks.
-func (a *answerer) await(ctx context.Context, d time.Duration, g frozenGroup, isFinal func(*bucket.Outcome) bool) (rest frozenGroup) {
+// Linked checks are final as soon as one of them is, since the rest must not be applied without it.
+func (a *answerer) await(ctx context.Context, d time.Duration, g frozenGroup, isFinal func(bucket.Outcome) bool) (rest frozenGroup) {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
 	outs := make([]bucket.Outcome, len(g.takes))
 	a.decider.Later(ctx, g.takes, outs)
 	replies := newOutcomes()
-	for i := range outs {
-		if isFinal(&outs[i]) {
+	for begin, end := 0, 0; begin < len(outs); begin = end {
+		end += bucket.LinkedPrefix(g.takes[begin:])
+		if !slices.ContainsFunc(outs[begin:end], isFinal) {
+			rest.seqs = append(rest.seqs, g.seqs[begin:end]...)
+			rest.takes = append(rest.takes, g.takes[begin:end]...)
+			continue
+		}
+		for i := begin; i < end; i++ {
 			replies.add(g.seqs[i], &outs[i])
-		} else {
-			rest.seqs, rest.takes = append(rest.seqs, g.seqs[i]), append(rest.takes, g.takes[i])
 		}
 	}
 	// An error means that the connection has ended, which answerAll notices as well.

@@ -17,7 +17,7 @@ func detailOf(st *bucket.State, at int, all []*peerv1.Detail) []*peerv1.Detail {
 	return append(all, &peerv1.Detail{
 		At: uint32(at), EndUnixNs: st.End, Leases: []byte(st.Leases), Forked: []byte(st.Forked),
 		WrittenUnixNs: st.Written, Ledger: []byte(st.Ledger), History: []byte(st.History),
-		LockAtUnixNs: st.Lock.At, LockUntilUnixNs: st.Lock.Until, LockLifted: st.Lock.Lifted,
+		LockAtUnixNs: st.Lock.At, LockUntilUnixNs: st.Lock.Until, LockLifted: st.Lock.Lifted, LockPaused: st.Lock.Paused,
 	})
 }
 
@@ -43,7 +43,7 @@ func readDetails(all []*peerv1.Detail, states []bucket.State) error {
 		if !st.History.Valid(st.Limit) {
 			return fmt.Errorf("the history of bucket %d is malformed", d.At)
 		}
-		st.Lock = (bucket.Lock{At: d.GetLockAtUnixNs(), Until: d.GetLockUntilUnixNs(), Lifted: d.GetLockLifted()})
+		st.Lock = bucket.Lock{At: d.GetLockAtUnixNs(), Until: d.GetLockUntilUnixNs(), Lifted: d.GetLockLifted(), Paused: d.GetLockPaused()}
 		if !st.Lock.Valid() {
 			return fmt.Errorf("the lock of bucket %d is malformed", d.At)
 		}

@@ -9,9 +9,10 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
+	"github.com/tokenring/tokenring/ring"
 )
 
-// writeIDs adds the optional columns of checks: their ids, periods, ages, dry costs and longest waits.
+// writeIDs adds the optional columns of checks: their ids, periods, ages, dry costs, longest waits, pauses and partitions.
 func writeIDs(w *peerv1.Checks, questions []question) {
 	n, mixed := len(questions), false
 	for i := range questions {
@@ -20,6 +21,10 @@ func writeIDs(w *peerv1.Checks, questions []question) {
 		setOptional(&w.AgesNs, n, i, int64(t.Age))
 		setOptional(&w.DryCosts, n, i, t.DryCost)
 		setOptional(&w.MaxWaitsNs, n, i, int64(t.MaxWait))
+		setOptional(&w.PausesNs, n, i, int64(t.Pause))
+		if t.Colocated {
+			setOptional(&w.Partitions, n, i, int64(t.Partition)+1)
+		}
 		if t.ID.Seq == 0 {
 			continue
 		}
@@ -54,7 +59,7 @@ func readIDs(w *peerv1.Checks, into []question) error {
 	if ids > 0 && (ids != n || streams != 1 && streams != n) {
 		return fmt.Errorf("%d checks with %d ids and %d streams: expected one for each, or none", n, ids, streams)
 	}
-	for _, column := range [...][]int64{w.GetPeriods(), w.GetAgesNs(), w.GetDryCosts(), w.GetMaxWaitsNs()} {
+	for _, column := range [...][]int64{w.GetPeriods(), w.GetAgesNs(), w.GetDryCosts(), w.GetMaxWaitsNs(), w.GetPausesNs(), w.GetPartitions()} {
 		if len(column) > 0 && len(column) != n {
 			return fmt.Errorf("%d checks with an optional column of %d rows: expected one for each, or none", n, len(column))
 		}
@@ -77,6 +82,19 @@ func readIDs(w *peerv1.Checks, into []question) error {
 	}
 	for i, wait := range w.GetMaxWaitsNs() {
 		into[i].take.MaxWait = min(max(time.Duration(wait), 0), bucket.LongestWait)
+	}
+	for i, pause := range w.GetPausesNs() {
+		if t := &into[i].take; t.Op() == bucket.OpPeek && t.DryCost == 0 {
+			t.Pause = min(max(time.Duration(pause), 0), bucket.LongestWait)
+		}
+	}
+	for i, next := range w.GetPartitions() {
+		if next < 0 || next > ring.Partitions {
+			return fmt.Errorf("partition %d of a check: expected one below %d", next-1, ring.Partitions)
+		}
+		if next > 0 {
+			into[i].take.Partition, into[i].take.Colocated = int(next-1), true
+		}
 	}
 	return nil
 }

@@ -279,6 +279,7 @@ func (p *Pool) newLink(to node.Peer) *link {
 			return q
 		},
 		Number:   func(r reply) uint64 { return r.seq },
+		Linked:   func(q *question) bool { return q.take.Linked },
 		MaxBatch: maxChecks,
 		OnState:  func(bool) { open() },
 	})}

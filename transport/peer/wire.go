@@ -101,6 +101,12 @@ func checksToWire(questions []question) *peerv1.Checks {
 		if q.take.Replace {
 			w.Replaced = append(w.Replaced, uint32(i))
 		}
+		if q.take.Linked {
+			w.Linked = append(w.Linked, uint32(i))
+		}
+		if q.take.Shadow {
+			w.Shadowed = append(w.Shadowed, uint32(i))
+		}
 		if q.take.Lease != (bucket.LeaseID{}) {
 			w.Leased, w.Leases = append(w.Leased, uint32(i)), append(w.Leases, q.take.Lease[:]...)
 		}
@@ -141,7 +147,7 @@ func checksFromWire(w *peerv1.Checks, into []question, wrong []error) ([]questio
 	if err != nil {
 		return nil, nil, err
 	}
-	for _, marked := range [][]uint32{w.GetCharged(), w.GetReplaced(), w.GetLeased()} {
+	for _, marked := range [][]uint32{w.GetCharged(), w.GetReplaced(), w.GetLeased(), w.GetLinked(), w.GetShadowed()} {
 		for _, at := range marked {
 			if !below(at, n) {
 				return nil, nil, fmt.Errorf("position %d of a marked check: expected one below %d", at, n)
@@ -153,6 +159,12 @@ func checksFromWire(w *peerv1.Checks, into []question, wrong []error) ([]questio
 	}
 	for _, at := range w.GetReplaced() {
 		into[at].take.Replace = true
+	}
+	for _, at := range w.GetLinked() {
+		into[at].take.Linked = true
+	}
+	for _, at := range w.GetShadowed() {
+		into[at].take.Shadow = true
 	}
 	for i, at := range w.GetLeased() {
 		into[at].take.Lease = leases[i]
@@ -199,6 +211,12 @@ func (o outcomes) add(seq uint64, out *bucket.Outcome) {
 	}
 	if out.LockBegan {
 		w.LocksBegan = append(w.LocksBegan, uint32(len(w.Seqs)))
+	}
+	if out.Withheld {
+		w.Withheld = append(w.Withheld, uint32(len(w.Seqs)))
+	}
+	if out.Paused {
+		w.Paused = append(w.Paused, uint32(len(w.Seqs)))
 	}
 	w.WaitsNs, w.LockedForNs = appendSparse(w.WaitsNs, len(w.Seqs), out.Wait), appendSparse(w.LockedForNs, len(w.Seqs), out.LockedFor)
 	w.UnchangedNs = appendSparse(w.UnchangedNs, len(w.Seqs), out.Unchanged)
@@ -265,20 +283,23 @@ func outcomesFromWire(w *peerv1.Outcomes, into []reply) ([]reply, error) {
 			into[i].outcome.Notice = bucket.Notice{Value: notice - 1, Known: true}
 		}
 	}
-	for _, at := range w.GetSwapped() {
-		if below(at, n) {
-			into[at].outcome.Notice.Swapped = true
-		}
-	}
-	for _, at := range w.GetLocksBegan() {
-		if below(at, n) {
-			into[at].outcome.LockBegan = true
-		}
-	}
+	mark(into, w.GetSwapped(), func(o *bucket.Outcome) { o.Notice.Swapped = true })
+	mark(into, w.GetLocksBegan(), func(o *bucket.Outcome) { o.LockBegan = true })
+	mark(into, w.GetWithheld(), func(o *bucket.Outcome) { o.Withheld = true })
+	mark(into, w.GetPaused(), func(o *bucket.Outcome) { o.Paused = true })
 	for _, u := range w.GetUndecided() {
 		into = append(into, reply{u.GetSeq(), bucket.Outcome{Err: undecidedFromWire(u), Exhausted: u.GetExhausted()}})
 	}
 	return into, nil
+}
+
+// mark calls set for the outcomes at the given positions. It skips those that are out of range.
+func mark(replies []reply, positions []uint32, set func(*bucket.Outcome)) {
+	for _, at := range positions {
+		if below(at, len(replies)) {
+			set(&replies[at].outcome)
+		}
+	}
 }
 
 // customerFromWire returns nil for one that is out of range.

@@ -76,15 +76,16 @@ func (b *Cell) peekNeedsClone(req *Request, now calendar.Moment) bool {
 func (b *Cell) previewOwnLimit(req *Request, now calendar.Moment, o *Response) {
 	own := Request{
 		Op: OpPeek, Limit: b.Rule.Value().Limit, Version: b.Rule.Value().Version, DryCost: req.DryCost, MaxWait: req.MaxWait,
+		Start:   req.Start,
 		Planned: true, // so that preview cannot decline
 	}
 	own.Tier.Grant = req.Tier.Grant
 	b.preview(&own, now, o)
 }
 
-// involvesLockout reports whether the bucket has a lock or can get one, or the operation lifts one.
+// involvesLockout reports whether the bucket has a lock or can get one, or the operation sets or lifts one.
 func (b *Cell) involvesLockout(op Op) bool {
-	return b.rare().lock != nil || b.Rule.Value().Options().Lockout > 0 || op == OpUnlock
+	return b.rare().lock != nil || b.Rule.Value().Options().Lockout > 0 || op == OpUnlock || op == OpPause
 }
 
 // DecideFull decides a request for a key without a bucket, as a full bucket would. It is for requests that leave

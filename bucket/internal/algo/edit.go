@@ -169,6 +169,7 @@ func (req *Request) editedAt(now calendar.Moment, written int64) calendar.Moment
 // preview decides a peek by the request's limit, without changing the bucket. It returns false if the kind declines,
 // because the bucket has to adopt that limit.
 func (b *Cell) preview(req *Request, now calendar.Moment, o *Response) (ok bool) {
+	req.followPause(b.lock(), now)
 	*o, ok = req.Limit.kind().preview(b, *req, now)
 	if ok {
 		b.lock().respond(req.Limit, req, now, &o.Decision)

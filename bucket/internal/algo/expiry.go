@@ -38,7 +38,7 @@ func (b *Cell) ExpiresBy(mono int64, now calendar.Moment) bool {
 // Needed reports whether the bucket is needed even if it is full: for its History or its Lock, or as a tombstone.
 func (b *Cell) Needed(now calendar.Moment) bool {
 	needed, _ := b.retains(now)
-	return needed || b.HasTombstone(now) || b.lock().current(now) != Lock{}
+	return needed || b.HasTombstone(now) || b.currentLock(now) != Lock{}
 }
 
 // DropExpired removes the expired usage from a full bucket, unless its history is needed. A later edit of the limit

@@ -39,7 +39,7 @@ func (b *Cell) Join(other Cell, now calendar.Moment) (c Change, exact bool) {
 	}
 	b.clearLedger()
 	b.setHistory(history)
-	b.setLock(b.lock().join(other.lock()).current(now))
+	b.setLock(b.lock().join(other.lock()).current(l, now))
 	l.kind().merge(b, ours, written, now)
 	b.setLedger(ours)
 	if reserved > 0 && l != old && l.n > 0 && ours.ResetAt == 0 { // one version has missed an edit; keep its reservations

@@ -10,12 +10,13 @@ import (
 // A Decision is the result of one check.
 type Decision struct {
 	Allowed    bool
+	Paused     bool          // LockedFor is that of a pause
 	Burst      int64         // tokens in a full bucket, under the limit that the bucket uses
 	Remaining  int64         // whole tokens left, from 0 to Burst
 	RetryAfter time.Duration // time until this cost can be allowed; 0 if it was allowed, or Never
 	ResetAfter time.Duration // time until the bucket is full, or Never
 	Wait       time.Duration // how long the caller of an allowed take must wait for reserved tokens: see Request.MaxWait
-	LockedFor  time.Duration // time until the lockout of the key ends; 0 if it is not locked
+	LockedFor  time.Duration // time until the lockout or the pause of the key ends; 0 if it has neither
 }
 
 // Level is how many units (fractions of a token: see Limit) a bucket had at some time. The units are negative while the

@@ -6,45 +6,52 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/calendar"
 )
 
-// A Lock is the lockout of a key: a time after a denial in which all its takes are denied. It is kept in the key's
-// bucket rather than in a second one, so that the two are always evicted and transferred together. Two versions merge
-// as a last-writer-wins register. The zero Lock means no lockout.
+// A Lock is a time in which all takes of a key are denied: a lockout, which a denial begins, or a pause (see pause.go).
+// It is kept in the key's bucket rather than in a second one, so that the two are always evicted and transferred
+// together. Two versions merge as a last-writer-wins register. The zero Lock means neither.
 type Lock struct {
-	At     int64 // Unix nanoseconds of the denial that began the lockout, or of the reset that lifted it
+	At     int64 // Unix nanoseconds of the operation that began, extended or lifted it
 	Until  int64 // Unix nanoseconds of its end; if Lifted, the latest end that an older version may have
 	Lifted bool
+	Paused bool // it is a pause; never set together with Lifted
 }
 
 // Valid reports whether the lock can have come from a store.
 func (k Lock) Valid() bool {
 	ordered := 0 < k.At && k.At < k.Until
-	return k == Lock{} || (ordered && k.Until-k.At <= 2*int64(calendar.MaxPeriod))
+	bounded := k.Until-k.At <= 2*int64(calendar.MaxPeriod)
+	return k == Lock{} || (ordered && bounded && !(k.Paused && k.Lifted))
 }
 
-// remaining returns how long the lockout still lasts under the limit l, or 0. An edit of the limit can shorten a
-// lockout, but not extend it.
+// remaining returns how long the lock still lasts under the limit l, or 0. An edit of the limit can shorten a lockout,
+// but not extend it.
 func (k Lock) remaining(l Limit, now calendar.Moment) time.Duration {
 	if k.Until == 0 || k.Lifted {
 		return 0
 	}
-	lockout := l.Options().Lockout
-	return min(max(time.Duration(min(k.Until, k.At+int64(lockout))-now.Clock.UnixNano()), 0), lockout)
+	length := l.Options().Lockout
+	if k.Paused {
+		length = time.Duration(k.Until - k.At)
+	}
+	return min(max(time.Duration(min(k.Until, k.At+int64(length))-now.Clock.UnixNano()), 0), length)
 }
 
-// current returns the lock, or the zero Lock once it has expired and no merge needs it.
-func (k Lock) current(now calendar.Moment) Lock {
-	if k.Until == 0 || k.Until <= now.Clock.UnixNano() {
+// current returns the lock, or the zero Lock once it has no effect under the limit l, and no merge needs it.
+func (k Lock) current(l Limit, now calendar.Moment) Lock {
+	if k.Until == 0 || k.Until <= now.Clock.UnixNano()-int64(k.aftermath(l)) {
 		return Lock{}
 	}
 	return k
 }
 
-// shortenedBy returns the lock, cut to the lockout time of the limit l. Storing that keeps a later edit from extending
+// shortenedBy returns a lockout, cut to the lockout time of the limit l. Storing that keeps a later edit from extending
 // it again.
 func (k Lock) shortenedBy(l Limit, now calendar.Moment) Lock {
-	if k.remaining(l, now) > 0 {
+	switch {
+	case k.Paused:
+	case k.remaining(l, now) > 0:
 		k.Until = min(k.Until, k.At+int64(l.Options().Lockout))
-	} else if k.Until != 0 {
+	case k.Until != 0:
 		k.Lifted = true
 	}
 	return k
@@ -56,6 +63,10 @@ func (k Lock) join(other Lock) Lock {
 	case k.At > other.At, k.At == other.At && k.Lifted && !other.Lifted:
 		return k
 	case k.At < other.At, k.Lifted != other.Lifted:
+		return other
+	case k.Paused && !other.Paused:
+		return k
+	case other.Paused && !k.Paused:
 		return other
 	case k.Lifted:
 		k.Until = max(k.Until, other.Until)
@@ -98,7 +109,14 @@ func (b *Cell) setLockState(k lockState) {
 func (b *Cell) lock() Lock     { return b.lockState().Lock }
 func (b *Cell) setLock(k Lock) { b.setLockState(lockState{k, b.lockState().unconfirmed}) }
 
-// Locked reports whether the key of the bucket is locked out.
+func (b *Cell) currentLock(now calendar.Moment) Lock {
+	if b.rare().lock == nil {
+		return Lock{}
+	}
+	return b.lock().current(b.Rule.Value().Limit, now)
+}
+
+// Locked reports whether the key of the bucket is locked out or paused.
 func (b *Cell) Locked(now calendar.Moment) bool {
 	return b.rare().lock != nil && b.lock().remaining(b.Rule.Value().Limit, now) > 0
 }
@@ -106,8 +124,8 @@ func (b *Cell) Locked(now calendar.Moment) bool {
 // applyLocking wraps the kind's apply for a bucket that has a lock or can get one. Further denials do not extend a
 // lockout.
 func (b *Cell) applyLocking(req Request, now calendar.Moment) (Response, Change) {
-	op, changed := req.Op, false
-	l, lock := b.Rule.Value().Limit, b.lock().current(now)
+	op, changed, began := req.Op, false, false
+	l, lock := b.Rule.Value().Limit, b.currentLock(now)
 	lockout := l.Options().Lockout
 	if shortened := lock.shortenedBy(l, now); op != OpPeek && shortened != lock {
 		lock, changed = shortened, true
@@ -120,18 +138,27 @@ func (b *Cell) applyLocking(req Request, now calendar.Moment) (Response, Change)
 		if op == OpUnlock {
 			req.Op, req.Cost = OpPeek, 0
 		}
-	case op == OpTake && lock.remaining(l, now) > 0:
+	case op == OpPause:
+		paused := lock.pausedBy(&req, l, now)
+		wasPaused := lock.Paused && lock.remaining(l, now) > 0
+		began = paused != lock && !wasPaused
+		changed = changed || paused != lock
+		lock = paused
+		req.Op = OpPeek
+	case op == OpTake && lock.remaining(l, now) > 0 && !lock.paces(l):
 		// The take of a locked key uses no tokens, so it becomes a dry run.
 		req.Op = OpPeek
 		req.DryCost = req.Cost
 		req.Cost = 0
 	}
 	b.setLock(lock)
+	req.followPause(lock, now)
 	o, c := l.kind().apply(b, req, now)
+	o.LockBegan = began
 	pending := b.lockState().unconfirmed
 	switch {
 	case lockout == 0: // keep pending, since the key may return to a plan with a lockout
-	case op == OpReset, lock.remaining(l, now) > 0:
+	case op == OpReset, lock.remaining(l, now) > 0, lock.Paused: // a bucket that a pause has emptied is not the key's fault
 		pending = unconfirmed{}
 	case pending.beginsLock(&req, &o.Decision, now.Mono):
 		lock = lock.next(lockout, now)
@@ -147,19 +174,22 @@ func (b *Cell) applyLocking(req Request, now calendar.Moment) (Response, Change)
 	return o, c
 }
 
-// respond adjusts a decision for the lock: a locked-out key is denied, and has to wait at least until the lockout ends.
+// respond adjusts a decision for the lock: the key is denied, and has to wait at least until the lock ends. The
+// exception is a reservation that starts after a pause.
 func (k Lock) respond(l Limit, req *Request, now calendar.Moment, d *Decision) {
 	left := k.remaining(l, now)
 	if left == 0 {
-		if !d.Allowed && req.DryCost > 0 { // the real check would begin a lock
+		if !d.Allowed && req.DryCost > 0 && !k.Paused { // the real check would begin a lock
 			d.RetryAfter = notBefore(d.RetryAfter, l.Options().Lockout)
 		}
 		return
 	}
 	d.LockedFor = left
+	d.Paused = k.Paused
 	d.Remaining = 0
 	d.ResetAfter = notBefore(d.ResetAfter, left)
-	if req.deniable() {
+	startsAfterPause := k.paces(l) && d.Wait > 0
+	if req.deniable() && !startsAfterPause {
 		d.Allowed = false
 		d.RetryAfter = notBefore(d.RetryAfter, max(left, d.Wait))
 		d.Wait = 0

@@ -13,7 +13,8 @@ const (
 	OpAcquire           // takes a slot under a new lease
 	OpRenew             // extends a lease
 	OpRelease           // ends a lease
-	OpUnlock            // ends a lockout, and otherwise acts as a peek
+	OpUnlock            // ends a lockout or a pause, and otherwise acts as a peek
+	OpPause             // denies the key for a time, and otherwise acts as a peek
 	numOps
 )
 
@@ -43,13 +44,14 @@ var effects = [numOps]struct {
 	OpRenew:   {on: slotUnit},
 	OpRelease: {on: slotUnit, restores: true},
 	OpUnlock:  {on: anyUnit, restores: true},
+	OpPause:   {on: costUnits},
 }
 
 // Fits reports whether a limit of this kind accepts the operation.
 func (op Op) Fits(l Limit) bool { return effects[op].on&l.kind().counts != 0 }
 
 // Idempotent reports whether the operation counts once if it is applied twice in a row.
-func (op Op) Idempotent() bool { return effects[op].on != costUnits }
+func (op Op) Idempotent() bool { return effects[op].on != costUnits || op == OpPause }
 
 // Consumes reports whether the operation uses tokens or a slot.
 func (op Op) Consumes() bool { return effects[op].consumes }

@@ -105,7 +105,7 @@ func (*rateKind) apply(b *Cell, req Request, now calendar.Moment) (o Response, c
 		case req.decidesByTime:
 			b.decideByTime(&req, now, &o.Decision)
 		case ignored:
-			b.Level.respond(l, req.retryCost(), true, &o.Decision)
+			b.Level.available(l, &req).respond(l, req.retryCost(), true, &o.Decision)
 		default:
 			b.Level.decide(l, &req, &o.Decision)
 		}
@@ -132,15 +132,15 @@ func (v *Level) decide(l Limit, req *Request, d *Decision) {
 	case req.Charge:
 		allowed = v.charge(l, req.Cost)
 	case req.Op == OpTake:
-		allowed, d.Wait = v.reserve(l, req.Cost, req.MaxWait)
+		allowed, d.Wait = v.reserve(l, req.Cost, req)
 	case req.DryCost > 0:
-		allowed, d.Wait = new(*v).reserve(l, req.DryCost, req.MaxWait)
+		allowed, d.Wait = new(*v).reserve(l, req.DryCost, req)
 	case req.Applied > 0: // a retry after a lost response; it waits as long as the last reservation, to be safe
 		d.Wait = min(v.reserved(l), req.MaxWait)
 	default:
 		v.refund(l, -req.Cost)
 	}
-	v.respond(l, req.retryCost(), allowed, d)
+	v.available(l, req).respond(l, req.retryCost(), allowed, d)
 }
 
 // preview declines if the time of the edit is unknown. The bucket must then adopt the new rate and start refilling by

@@ -18,6 +18,10 @@ type Request struct {
 	Locks   bool
 	// decidesByTime says that the request's limit decides, while the bucket keeps its own: see Cell.decideByTime.
 	decidesByTime bool
+	// followsPause says that the bucket has a pause, which ends after the time pauseLeft. That is negative once it has
+	// ended: see pause.go.
+	followsPause bool
+	pauseLeft    time.Duration
 
 	Limit   Limit
 	Version uint64
@@ -30,6 +34,8 @@ type Request struct {
 	Cost    int64 // tokens; negative for a refund, a reset or a release
 	DryCost int64
 	MaxWait time.Duration
+	Start   time.Duration // for a take of a rate: how long it has to wait at least, because of another limit
+	Pause   time.Duration
 	Lease   ledger.LeaseID
 	Period  calendar.PeriodID
 	Age     time.Duration
@@ -52,7 +58,7 @@ type Response struct {
 	Period calendar.PeriodID // for a quota: the current period
 	End    int64             // for a quota: the end of the current period, in Unix nanoseconds
 
-	LockBegan bool // this request has started a lockout
+	LockBegan bool // this request has started a lockout or a pause
 	Redeemed  bool // this late charge was offset against a refund that had arrived before it
 }
 

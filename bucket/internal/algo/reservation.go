@@ -10,6 +10,10 @@ import (
 // A reservation takes tokens of a rate before they have refilled, and its caller waits until they have. So the queue of
 // waiting callers is only a debt of the bucket, and it is first come, first served: a take that does not wait finds no
 // tokens until the debt is paid. The limit knows its MaxWait, so replicas, merges and disks keep a debt of that depth.
+//
+// A take may have to wait longer than its own bucket requires, because another limit has a longer queue. Its tokens are
+// then taken as of that later start: whatever would overflow the bucket until then is lost first. Otherwise the bucket
+// would refill during the wait, and allow a second burst at the same moment at which the waiting takes start.
 
 // unitsWithin returns how many units refill within the time wait. The result is capped, so that the deepest debt stays
 // within MaxDeficit.
@@ -24,13 +28,36 @@ func (l Limit) unitsWithin(wait time.Duration) int64 {
 // reservable returns how many units reservations can take beyond an empty bucket.
 func (l Limit) reservable() int64 { return l.unitsWithin(l.Options().MaxWait) }
 
-// reserve is take for a caller that accepts a wait of up to maxWait. It returns how long the caller has to wait.
-func (v *Level) reserve(l Limit, cost int64, maxWait time.Duration) (allowed bool, wait time.Duration) {
-	if cost > l.burst || v.units-cost*l.d < -min(l.unitsWithin(maxWait), l.reservable()) {
+// unitsToReach returns the level from which a bucket refills to the given units in the time d. A negative d means that
+// it had these units that long ago.
+func (l Limit) unitsToReach(units int64, d time.Duration) int64 {
+	return units - l.unitsWithin(d) + l.unitsWithin(-d)
+}
+
+// available returns the level without the units that a request cannot use: those that would overflow the bucket before
+// the request starts, and those that a pause withholds.
+func (v Level) available(l Limit, req *Request) Level {
+	if req.Start > 0 {
+		v.units = min(v.units, l.unitsToReach(l.capacity(), req.Start))
+	}
+	if req.followsPause && l.n > 0 {
+		v.units = min(v.units, l.unitsToReach(l.d, req.pauseLeft))
+	}
+	return v
+}
+
+// reserve is take for a request that accepts a wait of up to req.MaxWait. It returns how long the caller has to wait.
+func (v *Level) reserve(l Limit, cost int64, req *Request) (allowed bool, wait time.Duration) {
+	shortest, longest := max(req.Start, req.pauseLeft), min(req.MaxWait, l.Options().MaxWait)
+	if cost > l.burst || shortest > max(longest, 0) {
 		return false, 0
 	}
-	v.units -= cost * l.d
-	return true, l.wait(-v.units)
+	units := v.available(l, req).units - cost*l.d
+	if units < -l.unitsWithin(longest) {
+		return false, 0
+	}
+	v.units = units
+	return true, max(l.wait(-units), shortest)
 }
 
 // reserved returns how long the last reservation of a bucket still waits.

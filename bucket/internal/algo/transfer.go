@@ -18,7 +18,7 @@ type State struct {
 
 // Export returns the bucket as of now, without what has expired. It changes nothing.
 func (b *Cell) Export(now calendar.Moment) State {
-	st := State{End: b.periodEnd(), Lock: b.lock().current(now)}
+	st := State{End: b.periodEnd(), Lock: b.currentLock(now)}
 	st.Deficit, st.Leases = b.kind().export(b.Rule.Value().Limit, b.Level, b.held(), now)
 	if st.Deficit > 0 || b.HasTombstone(now) {
 		st.Written, st.Ledger = b.written(), b.exportLedger()

@@ -872,6 +872,7 @@ type Detail struct {
 	LockAtUnixNs    int64 `protobuf:"fixed64,8,opt,name=lock_at_unix_ns,json=lockAtUnixNs,proto3" json:"lock_at_unix_ns,omitempty"`
 	LockUntilUnixNs int64 `protobuf:"fixed64,9,opt,name=lock_until_unix_ns,json=lockUntilUnixNs,proto3" json:"lock_until_unix_ns,omitempty"`
 	LockLifted      bool  `protobuf:"varint,10,opt,name=lock_lifted,json=lockLifted,proto3" json:"lock_lifted,omitempty"`
+	LockPaused      bool  `protobuf:"varint,11,opt,name=lock_paused,json=lockPaused,proto3" json:"lock_paused,omitempty"` // from version 7 on
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -976,6 +977,13 @@ func (x *Detail) GetLockLifted() bool {
 	return false
 }
 
+func (x *Detail) GetLockPaused() bool {
+	if x != nil {
+		return x.LockPaused
+	}
+	return false
+}
+
 // Checks are takes of tokens, with everything that is needed to decide them.
 type Checks struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -988,13 +996,18 @@ type Checks struct {
 	Leased    []uint32               `protobuf:"varint,7,rep,packed,name=leased,proto3" json:"leased,omitempty"`                        // positions of those that have a lease
 	Leases    []byte                 `protobuf:"bytes,8,opt,name=leases,proto3" json:"leases,omitempty"`                                // ids of the leases, 16 bytes each
 	// From version 5 on. The receiver applies an operation once, however often its stream and id arrive.
-	Ids           []uint64 `protobuf:"varint,9,rep,packed,name=ids,proto3" json:"ids,omitempty"`                                    // one for each check, 0 if it has none; or no column
-	Streams       []uint64 `protobuf:"fixed64,10,rep,packed,name=streams,proto3" json:"streams,omitempty"`                          // one for each id, or one for all
-	Periods       []int64  `protobuf:"fixed64,11,rep,packed,name=periods,proto3" json:"periods,omitempty"`                          // that refunds name: one for each check, or no column
-	AgesNs        []int64  `protobuf:"varint,12,rep,packed,name=ages_ns,json=agesNs,proto3" json:"ages_ns,omitempty"`               // of operations that the sender has owed, else 0: one for each check, or no column
-	DryCosts      []int64  `protobuf:"varint,13,rep,packed,name=dry_costs,json=dryCosts,proto3" json:"dry_costs,omitempty"`         // of peeks that are dry runs, else 0: one for each check, or no column
-	MaxWaitsNs    []int64  `protobuf:"varint,14,rep,packed,name=max_waits_ns,json=maxWaitsNs,proto3" json:"max_waits_ns,omitempty"` // that reservations accept, else 0: one for each check, or no column
-	SentUs        int64    `protobuf:"varint,15,opt,name=sent_us,json=sentUs,proto3" json:"sent_us,omitempty"`                      // above 0, on a monotonic clock of the sender that is the same for the whole connection
+	Ids        []uint64 `protobuf:"varint,9,rep,packed,name=ids,proto3" json:"ids,omitempty"`                                    // one for each check, 0 if it has none; or no column
+	Streams    []uint64 `protobuf:"fixed64,10,rep,packed,name=streams,proto3" json:"streams,omitempty"`                          // one for each id, or one for all
+	Periods    []int64  `protobuf:"fixed64,11,rep,packed,name=periods,proto3" json:"periods,omitempty"`                          // that refunds name: one for each check, or no column
+	AgesNs     []int64  `protobuf:"varint,12,rep,packed,name=ages_ns,json=agesNs,proto3" json:"ages_ns,omitempty"`               // of operations that the sender has owed, else 0: one for each check, or no column
+	DryCosts   []int64  `protobuf:"varint,13,rep,packed,name=dry_costs,json=dryCosts,proto3" json:"dry_costs,omitempty"`         // of peeks that are dry runs, else 0: one for each check, or no column
+	MaxWaitsNs []int64  `protobuf:"varint,14,rep,packed,name=max_waits_ns,json=maxWaitsNs,proto3" json:"max_waits_ns,omitempty"` // that reservations accept, else 0: one for each check, or no column
+	SentUs     int64    `protobuf:"varint,15,opt,name=sent_us,json=sentUs,proto3" json:"sent_us,omitempty"`                      // above 0, on a monotonic clock of the sender that is the same for the whole connection
+	// From version 7 on: see bucket.Take.
+	Partitions    []int64  `protobuf:"varint,16,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`             // of colocated buckets one more than their partition, else 0: one for each check, or no column
+	Linked        []uint32 `protobuf:"varint,17,rep,packed,name=linked,proto3" json:"linked,omitempty"`                     // positions of those that are decided together with the next one
+	Shadowed      []uint32 `protobuf:"varint,18,rep,packed,name=shadowed,proto3" json:"shadowed,omitempty"`                 // positions of those whose denial does not stop the ones that they are linked with
+	PausesNs      []int64  `protobuf:"varint,19,rep,packed,name=pauses_ns,json=pausesNs,proto3" json:"pauses_ns,omitempty"` // of pauses, else 0: one for each check, or no column
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1134,6 +1147,34 @@ func (x *Checks) GetSentUs() int64 {
 	return 0
 }
 
+func (x *Checks) GetPartitions() []int64 {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+func (x *Checks) GetLinked() []uint32 {
+	if x != nil {
+		return x.Linked
+	}
+	return nil
+}
+
+func (x *Checks) GetShadowed() []uint32 {
+	if x != nil {
+		return x.Shadowed
+	}
+	return nil
+}
+
+func (x *Checks) GetPausesNs() []int64 {
+	if x != nil {
+		return x.PausesNs
+	}
+	return nil
+}
+
 // Outcomes are what was decided, as columns of one length, and what was not.
 type Outcomes struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -1155,8 +1196,11 @@ type Outcomes struct {
 	LocksBegan  []uint32    `protobuf:"varint,13,rep,packed,name=locks_began,json=locksBegan,proto3" json:"locks_began,omitempty"`    // positions of the outcomes whose checks have locked their keys
 	UnchangedNs []int64     `protobuf:"varint,14,rep,packed,name=unchanged_ns,json=unchangedNs,proto3" json:"unchanged_ns,omitempty"` // of advisory dry runs: see bucket.Outcome; it ends with its last value above 0
 	// See bucket.Notice. Release 72a1f5d sends neither.
-	Notices       []int64  `protobuf:"varint,15,rep,packed,name=notices,proto3" json:"notices,omitempty"` // one more than the value, or 0 if that is not known; it ends with its last value above 0
-	Swapped       []uint32 `protobuf:"varint,16,rep,packed,name=swapped,proto3" json:"swapped,omitempty"` // positions of the outcomes whose checks have swapped it
+	Notices []int64  `protobuf:"varint,15,rep,packed,name=notices,proto3" json:"notices,omitempty"` // one more than the value, or 0 if that is not known; it ends with its last value above 0
+	Swapped []uint32 `protobuf:"varint,16,rep,packed,name=swapped,proto3" json:"swapped,omitempty"` // positions of the outcomes whose checks have swapped it
+	// From version 7 on: see bucket.Outcome.
+	Withheld      []uint32 `protobuf:"varint,17,rep,packed,name=withheld,proto3" json:"withheld,omitempty"` // positions of the outcomes whose checks were not applied, since a linked one was denied
+	Paused        []uint32 `protobuf:"varint,18,rep,packed,name=paused,proto3" json:"paused,omitempty"`     // positions of the outcomes whose locked_for_ns is that of a pause
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1299,6 +1343,20 @@ func (x *Outcomes) GetNotices() []int64 {
 func (x *Outcomes) GetSwapped() []uint32 {
 	if x != nil {
 		return x.Swapped
+	}
+	return nil
+}
+
+func (x *Outcomes) GetWithheld() []uint32 {
+	if x != nil {
+		return x.Withheld
+	}
+	return nil
+}
+
+func (x *Outcomes) GetPaused() []uint32 {
+	if x != nil {
+		return x.Paused
 	}
 	return nil
 }
@@ -2841,7 +2899,7 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"NoticeSwap\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x03R\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x03R\x02to\x12\x16\n" +
-	"\x06period\x18\x03 \x01(\x10R\x06period\"\xb7\x02\n" +
+	"\x06period\x18\x03 \x01(\x10R\x06period\"\xd8\x02\n" +
 	"\x06Detail\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\rR\x02at\x12\x1e\n" +
 	"\vend_unix_ns\x18\x02 \x01(\x10R\tendUnixNs\x12\x16\n" +
@@ -2854,7 +2912,9 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\x12lock_until_unix_ns\x18\t \x01(\x10R\x0flockUntilUnixNs\x12\x1f\n" +
 	"\vlock_lifted\x18\n" +
 	" \x01(\bR\n" +
-	"lockLifted\"\xa4\x03\n" +
+	"lockLifted\x12\x1f\n" +
+	"\vlock_paused\x18\v \x01(\bR\n" +
+	"lockPaused\"\x95\x04\n" +
 	"\x06Checks\x124\n" +
 	"\abuckets\x18\x01 \x01(\v2\x1a.tokenring.peer.v1.BucketsR\abuckets\x12\x12\n" +
 	"\x04seqs\x18\x02 \x03(\x04R\x04seqs\x12\x14\n" +
@@ -2873,7 +2933,13 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\tdry_costs\x18\r \x03(\x03R\bdryCosts\x12 \n" +
 	"\fmax_waits_ns\x18\x0e \x03(\x03R\n" +
 	"maxWaitsNs\x12\x17\n" +
-	"\asent_us\x18\x0f \x01(\x03R\x06sentUs\"\x9c\x04\n" +
+	"\asent_us\x18\x0f \x01(\x03R\x06sentUs\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x10 \x03(\x03R\n" +
+	"partitions\x12\x16\n" +
+	"\x06linked\x18\x11 \x03(\rR\x06linked\x12\x1a\n" +
+	"\bshadowed\x18\x12 \x03(\rR\bshadowed\x12\x1b\n" +
+	"\tpauses_ns\x18\x13 \x03(\x03R\bpausesNs\"\xd0\x04\n" +
 	"\bOutcomes\x12\x12\n" +
 	"\x04seqs\x18\x01 \x03(\x04R\x04seqs\x12\x18\n" +
 	"\aallowed\x18\x02 \x03(\bR\aallowed\x12\x16\n" +
@@ -2892,7 +2958,9 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"locksBegan\x12!\n" +
 	"\funchanged_ns\x18\x0e \x03(\x03R\vunchangedNs\x12\x18\n" +
 	"\anotices\x18\x0f \x03(\x03R\anotices\x12\x18\n" +
-	"\aswapped\x18\x10 \x03(\rR\aswapped\"\xb1\x01\n" +
+	"\aswapped\x18\x10 \x03(\rR\aswapped\x12\x1a\n" +
+	"\bwithheld\x18\x11 \x03(\rR\bwithheld\x12\x16\n" +
+	"\x06paused\x18\x12 \x03(\rR\x06paused\"\xb1\x01\n" +
 	"\bCustomer\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\rR\x02at\x12\x12\n" +
 	"\x04plan\x18\x02 \x01(\fR\x04plan\x12\x1d\n" +

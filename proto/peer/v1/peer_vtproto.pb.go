@@ -783,6 +783,16 @@ func (m *Detail) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.LockPaused {
+		i--
+		if m.LockPaused {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x58
+	}
 	if m.LockLifted {
 		i--
 		if m.LockLifted {
@@ -883,19 +893,14 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
-	if m.SentUs != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.SentUs))
-		i--
-		dAtA[i] = 0x78
-	}
-	if len(m.MaxWaitsNs) > 0 {
+	if len(m.PausesNs) > 0 {
 		var pksize2 int
-		for _, num := range m.MaxWaitsNs {
+		for _, num := range m.PausesNs {
 			pksize2 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize2
 		j1 := i
-		for _, num1 := range m.MaxWaitsNs {
+		for _, num1 := range m.PausesNs {
 			num := uint64(num1)
 			for num >= 1<<7 {
 				dAtA[j1] = uint8(uint64(num)&0x7f | 0x80)
@@ -907,17 +912,18 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize2))
 		i--
-		dAtA[i] = 0x72
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x9a
 	}
-	if len(m.DryCosts) > 0 {
+	if len(m.Shadowed) > 0 {
 		var pksize4 int
-		for _, num := range m.DryCosts {
+		for _, num := range m.Shadowed {
 			pksize4 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize4
 		j3 := i
-		for _, num1 := range m.DryCosts {
-			num := uint64(num1)
+		for _, num := range m.Shadowed {
 			for num >= 1<<7 {
 				dAtA[j3] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
@@ -928,17 +934,18 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize4))
 		i--
-		dAtA[i] = 0x6a
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x92
 	}
-	if len(m.AgesNs) > 0 {
+	if len(m.Linked) > 0 {
 		var pksize6 int
-		for _, num := range m.AgesNs {
+		for _, num := range m.Linked {
 			pksize6 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize6
 		j5 := i
-		for _, num1 := range m.AgesNs {
-			num := uint64(num1)
+		for _, num := range m.Linked {
 			for num >= 1<<7 {
 				dAtA[j5] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
@@ -948,6 +955,99 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			j5++
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize6))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x8a
+	}
+	if len(m.Partitions) > 0 {
+		var pksize8 int
+		for _, num := range m.Partitions {
+			pksize8 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize8
+		j7 := i
+		for _, num1 := range m.Partitions {
+			num := uint64(num1)
+			for num >= 1<<7 {
+				dAtA[j7] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j7++
+			}
+			dAtA[j7] = uint8(num)
+			j7++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize8))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x82
+	}
+	if m.SentUs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.SentUs))
+		i--
+		dAtA[i] = 0x78
+	}
+	if len(m.MaxWaitsNs) > 0 {
+		var pksize10 int
+		for _, num := range m.MaxWaitsNs {
+			pksize10 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize10
+		j9 := i
+		for _, num1 := range m.MaxWaitsNs {
+			num := uint64(num1)
+			for num >= 1<<7 {
+				dAtA[j9] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j9++
+			}
+			dAtA[j9] = uint8(num)
+			j9++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize10))
+		i--
+		dAtA[i] = 0x72
+	}
+	if len(m.DryCosts) > 0 {
+		var pksize12 int
+		for _, num := range m.DryCosts {
+			pksize12 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize12
+		j11 := i
+		for _, num1 := range m.DryCosts {
+			num := uint64(num1)
+			for num >= 1<<7 {
+				dAtA[j11] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j11++
+			}
+			dAtA[j11] = uint8(num)
+			j11++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize12))
+		i--
+		dAtA[i] = 0x6a
+	}
+	if len(m.AgesNs) > 0 {
+		var pksize14 int
+		for _, num := range m.AgesNs {
+			pksize14 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize14
+		j13 := i
+		for _, num1 := range m.AgesNs {
+			num := uint64(num1)
+			for num >= 1<<7 {
+				dAtA[j13] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j13++
+			}
+			dAtA[j13] = uint8(num)
+			j13++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize14))
 		i--
 		dAtA[i] = 0x62
 	}
@@ -970,22 +1070,22 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x52
 	}
 	if len(m.Ids) > 0 {
-		var pksize8 int
+		var pksize16 int
 		for _, num := range m.Ids {
-			pksize8 += protohelpers.SizeOfVarint(uint64(num))
+			pksize16 += protohelpers.SizeOfVarint(uint64(num))
 		}
-		i -= pksize8
-		j7 := i
+		i -= pksize16
+		j15 := i
 		for _, num := range m.Ids {
 			for num >= 1<<7 {
-				dAtA[j7] = uint8(uint64(num)&0x7f | 0x80)
+				dAtA[j15] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
-				j7++
+				j15++
 			}
-			dAtA[j7] = uint8(num)
-			j7++
+			dAtA[j15] = uint8(num)
+			j15++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize8))
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize16))
 		i--
 		dAtA[i] = 0x4a
 	}
@@ -997,123 +1097,123 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x42
 	}
 	if len(m.Leased) > 0 {
-		var pksize10 int
-		for _, num := range m.Leased {
-			pksize10 += protohelpers.SizeOfVarint(uint64(num))
-		}
-		i -= pksize10
-		j9 := i
-		for _, num := range m.Leased {
-			for num >= 1<<7 {
-				dAtA[j9] = uint8(uint64(num)&0x7f | 0x80)
-				num >>= 7
-				j9++
-			}
-			dAtA[j9] = uint8(num)
-			j9++
-		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize10))
-		i--
-		dAtA[i] = 0x3a
-	}
-	if len(m.Replaced) > 0 {
-		var pksize12 int
-		for _, num := range m.Replaced {
-			pksize12 += protohelpers.SizeOfVarint(uint64(num))
-		}
-		i -= pksize12
-		j11 := i
-		for _, num := range m.Replaced {
-			for num >= 1<<7 {
-				dAtA[j11] = uint8(uint64(num)&0x7f | 0x80)
-				num >>= 7
-				j11++
-			}
-			dAtA[j11] = uint8(num)
-			j11++
-		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize12))
-		i--
-		dAtA[i] = 0x32
-	}
-	if len(m.Charged) > 0 {
-		var pksize14 int
-		for _, num := range m.Charged {
-			pksize14 += protohelpers.SizeOfVarint(uint64(num))
-		}
-		i -= pksize14
-		j13 := i
-		for _, num := range m.Charged {
-			for num >= 1<<7 {
-				dAtA[j13] = uint8(uint64(num)&0x7f | 0x80)
-				num >>= 7
-				j13++
-			}
-			dAtA[j13] = uint8(num)
-			j13++
-		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize14))
-		i--
-		dAtA[i] = 0x2a
-	}
-	if len(m.BudgetsUs) > 0 {
-		var pksize16 int
-		for _, num := range m.BudgetsUs {
-			pksize16 += protohelpers.SizeOfVarint(uint64(num))
-		}
-		i -= pksize16
-		j15 := i
-		for _, num := range m.BudgetsUs {
-			for num >= 1<<7 {
-				dAtA[j15] = uint8(uint64(num)&0x7f | 0x80)
-				num >>= 7
-				j15++
-			}
-			dAtA[j15] = uint8(num)
-			j15++
-		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize16))
-		i--
-		dAtA[i] = 0x22
-	}
-	if len(m.Costs) > 0 {
 		var pksize18 int
-		for _, num := range m.Costs {
-			pksize18 += protohelpers.SizeOfZigzag(uint64(num))
+		for _, num := range m.Leased {
+			pksize18 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize18
 		j17 := i
-		for _, num := range m.Costs {
-			x19 := (uint64(num) << 1) ^ uint64((num >> 63))
-			for x19 >= 1<<7 {
-				dAtA[j17] = uint8(uint64(x19)&0x7f | 0x80)
+		for _, num := range m.Leased {
+			for num >= 1<<7 {
+				dAtA[j17] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
 				j17++
-				x19 >>= 7
 			}
-			dAtA[j17] = uint8(x19)
+			dAtA[j17] = uint8(num)
 			j17++
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize18))
 		i--
+		dAtA[i] = 0x3a
+	}
+	if len(m.Replaced) > 0 {
+		var pksize20 int
+		for _, num := range m.Replaced {
+			pksize20 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize20
+		j19 := i
+		for _, num := range m.Replaced {
+			for num >= 1<<7 {
+				dAtA[j19] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j19++
+			}
+			dAtA[j19] = uint8(num)
+			j19++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize20))
+		i--
+		dAtA[i] = 0x32
+	}
+	if len(m.Charged) > 0 {
+		var pksize22 int
+		for _, num := range m.Charged {
+			pksize22 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize22
+		j21 := i
+		for _, num := range m.Charged {
+			for num >= 1<<7 {
+				dAtA[j21] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j21++
+			}
+			dAtA[j21] = uint8(num)
+			j21++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize22))
+		i--
+		dAtA[i] = 0x2a
+	}
+	if len(m.BudgetsUs) > 0 {
+		var pksize24 int
+		for _, num := range m.BudgetsUs {
+			pksize24 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize24
+		j23 := i
+		for _, num := range m.BudgetsUs {
+			for num >= 1<<7 {
+				dAtA[j23] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j23++
+			}
+			dAtA[j23] = uint8(num)
+			j23++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize24))
+		i--
+		dAtA[i] = 0x22
+	}
+	if len(m.Costs) > 0 {
+		var pksize26 int
+		for _, num := range m.Costs {
+			pksize26 += protohelpers.SizeOfZigzag(uint64(num))
+		}
+		i -= pksize26
+		j25 := i
+		for _, num := range m.Costs {
+			x27 := (uint64(num) << 1) ^ uint64((num >> 63))
+			for x27 >= 1<<7 {
+				dAtA[j25] = uint8(uint64(x27)&0x7f | 0x80)
+				j25++
+				x27 >>= 7
+			}
+			dAtA[j25] = uint8(x27)
+			j25++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize26))
+		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Seqs) > 0 {
-		var pksize21 int
+		var pksize29 int
 		for _, num := range m.Seqs {
-			pksize21 += protohelpers.SizeOfVarint(uint64(num))
+			pksize29 += protohelpers.SizeOfVarint(uint64(num))
 		}
-		i -= pksize21
-		j20 := i
+		i -= pksize29
+		j28 := i
 		for _, num := range m.Seqs {
 			for num >= 1<<7 {
-				dAtA[j20] = uint8(uint64(num)&0x7f | 0x80)
+				dAtA[j28] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
-				j20++
+				j28++
 			}
-			dAtA[j20] = uint8(num)
-			j20++
+			dAtA[j28] = uint8(num)
+			j28++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize21))
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize29))
 		i--
 		dAtA[i] = 0x12
 	}
@@ -1160,14 +1260,14 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
-	if len(m.Swapped) > 0 {
+	if len(m.Paused) > 0 {
 		var pksize2 int
-		for _, num := range m.Swapped {
+		for _, num := range m.Paused {
 			pksize2 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize2
 		j1 := i
-		for _, num := range m.Swapped {
+		for _, num := range m.Paused {
 			for num >= 1<<7 {
 				dAtA[j1] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
@@ -1180,17 +1280,16 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0x1
 		i--
-		dAtA[i] = 0x82
+		dAtA[i] = 0x92
 	}
-	if len(m.Notices) > 0 {
+	if len(m.Withheld) > 0 {
 		var pksize4 int
-		for _, num := range m.Notices {
+		for _, num := range m.Withheld {
 			pksize4 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize4
 		j3 := i
-		for _, num1 := range m.Notices {
-			num := uint64(num1)
+		for _, num := range m.Withheld {
 			for num >= 1<<7 {
 				dAtA[j3] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
@@ -1201,17 +1300,18 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize4))
 		i--
-		dAtA[i] = 0x7a
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x8a
 	}
-	if len(m.UnchangedNs) > 0 {
+	if len(m.Swapped) > 0 {
 		var pksize6 int
-		for _, num := range m.UnchangedNs {
+		for _, num := range m.Swapped {
 			pksize6 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize6
 		j5 := i
-		for _, num1 := range m.UnchangedNs {
-			num := uint64(num1)
+		for _, num := range m.Swapped {
 			for num >= 1<<7 {
 				dAtA[j5] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
@@ -1222,16 +1322,19 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize6))
 		i--
-		dAtA[i] = 0x72
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x82
 	}
-	if len(m.LocksBegan) > 0 {
+	if len(m.Notices) > 0 {
 		var pksize8 int
-		for _, num := range m.LocksBegan {
+		for _, num := range m.Notices {
 			pksize8 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize8
 		j7 := i
-		for _, num := range m.LocksBegan {
+		for _, num1 := range m.Notices {
+			num := uint64(num1)
 			for num >= 1<<7 {
 				dAtA[j7] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
@@ -1241,6 +1344,47 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			j7++
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize8))
+		i--
+		dAtA[i] = 0x7a
+	}
+	if len(m.UnchangedNs) > 0 {
+		var pksize10 int
+		for _, num := range m.UnchangedNs {
+			pksize10 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize10
+		j9 := i
+		for _, num1 := range m.UnchangedNs {
+			num := uint64(num1)
+			for num >= 1<<7 {
+				dAtA[j9] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j9++
+			}
+			dAtA[j9] = uint8(num)
+			j9++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize10))
+		i--
+		dAtA[i] = 0x72
+	}
+	if len(m.LocksBegan) > 0 {
+		var pksize12 int
+		for _, num := range m.LocksBegan {
+			pksize12 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize12
+		j11 := i
+		for _, num := range m.LocksBegan {
+			for num >= 1<<7 {
+				dAtA[j11] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j11++
+			}
+			dAtA[j11] = uint8(num)
+			j11++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize12))
 		i--
 		dAtA[i] = 0x6a
 	}
@@ -1257,55 +1401,13 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 	}
 	if len(m.LockedForNs) > 0 {
-		var pksize10 int
-		for _, num := range m.LockedForNs {
-			pksize10 += protohelpers.SizeOfVarint(uint64(num))
-		}
-		i -= pksize10
-		j9 := i
-		for _, num1 := range m.LockedForNs {
-			num := uint64(num1)
-			for num >= 1<<7 {
-				dAtA[j9] = uint8(uint64(num)&0x7f | 0x80)
-				num >>= 7
-				j9++
-			}
-			dAtA[j9] = uint8(num)
-			j9++
-		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize10))
-		i--
-		dAtA[i] = 0x5a
-	}
-	if len(m.WaitsNs) > 0 {
-		var pksize12 int
-		for _, num := range m.WaitsNs {
-			pksize12 += protohelpers.SizeOfVarint(uint64(num))
-		}
-		i -= pksize12
-		j11 := i
-		for _, num1 := range m.WaitsNs {
-			num := uint64(num1)
-			for num >= 1<<7 {
-				dAtA[j11] = uint8(uint64(num)&0x7f | 0x80)
-				num >>= 7
-				j11++
-			}
-			dAtA[j11] = uint8(num)
-			j11++
-		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize12))
-		i--
-		dAtA[i] = 0x52
-	}
-	if len(m.Periods) > 0 {
 		var pksize14 int
-		for _, num := range m.Periods {
+		for _, num := range m.LockedForNs {
 			pksize14 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize14
 		j13 := i
-		for _, num1 := range m.Periods {
+		for _, num1 := range m.LockedForNs {
 			num := uint64(num1)
 			for num >= 1<<7 {
 				dAtA[j13] = uint8(uint64(num)&0x7f | 0x80)
@@ -1317,16 +1419,16 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize14))
 		i--
-		dAtA[i] = 0x4a
+		dAtA[i] = 0x5a
 	}
-	if len(m.Used) > 0 {
+	if len(m.WaitsNs) > 0 {
 		var pksize16 int
-		for _, num := range m.Used {
+		for _, num := range m.WaitsNs {
 			pksize16 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize16
 		j15 := i
-		for _, num1 := range m.Used {
+		for _, num1 := range m.WaitsNs {
 			num := uint64(num1)
 			for num >= 1<<7 {
 				dAtA[j15] = uint8(uint64(num)&0x7f | 0x80)
@@ -1337,6 +1439,48 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			j15++
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize16))
+		i--
+		dAtA[i] = 0x52
+	}
+	if len(m.Periods) > 0 {
+		var pksize18 int
+		for _, num := range m.Periods {
+			pksize18 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize18
+		j17 := i
+		for _, num1 := range m.Periods {
+			num := uint64(num1)
+			for num >= 1<<7 {
+				dAtA[j17] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j17++
+			}
+			dAtA[j17] = uint8(num)
+			j17++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize18))
+		i--
+		dAtA[i] = 0x4a
+	}
+	if len(m.Used) > 0 {
+		var pksize20 int
+		for _, num := range m.Used {
+			pksize20 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize20
+		j19 := i
+		for _, num1 := range m.Used {
+			num := uint64(num1)
+			for num >= 1<<7 {
+				dAtA[j19] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j19++
+			}
+			dAtA[j19] = uint8(num)
+			j19++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize20))
 		i--
 		dAtA[i] = 0x42
 	}
@@ -1353,84 +1497,84 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 	}
 	if len(m.ResetsAfterNs) > 0 {
-		var pksize18 int
+		var pksize22 int
 		for _, num := range m.ResetsAfterNs {
-			pksize18 += protohelpers.SizeOfZigzag(uint64(num))
+			pksize22 += protohelpers.SizeOfZigzag(uint64(num))
 		}
-		i -= pksize18
-		j17 := i
+		i -= pksize22
+		j21 := i
 		for _, num := range m.ResetsAfterNs {
-			x19 := (uint64(num) << 1) ^ uint64((num >> 63))
-			for x19 >= 1<<7 {
-				dAtA[j17] = uint8(uint64(x19)&0x7f | 0x80)
-				j17++
-				x19 >>= 7
+			x23 := (uint64(num) << 1) ^ uint64((num >> 63))
+			for x23 >= 1<<7 {
+				dAtA[j21] = uint8(uint64(x23)&0x7f | 0x80)
+				j21++
+				x23 >>= 7
 			}
-			dAtA[j17] = uint8(x19)
-			j17++
+			dAtA[j21] = uint8(x23)
+			j21++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize18))
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize22))
 		i--
 		dAtA[i] = 0x32
 	}
 	if len(m.RetriesAfterNs) > 0 {
-		var pksize21 int
+		var pksize25 int
 		for _, num := range m.RetriesAfterNs {
-			pksize21 += protohelpers.SizeOfZigzag(uint64(num))
+			pksize25 += protohelpers.SizeOfZigzag(uint64(num))
 		}
-		i -= pksize21
-		j20 := i
+		i -= pksize25
+		j24 := i
 		for _, num := range m.RetriesAfterNs {
-			x22 := (uint64(num) << 1) ^ uint64((num >> 63))
-			for x22 >= 1<<7 {
-				dAtA[j20] = uint8(uint64(x22)&0x7f | 0x80)
-				j20++
-				x22 >>= 7
+			x26 := (uint64(num) << 1) ^ uint64((num >> 63))
+			for x26 >= 1<<7 {
+				dAtA[j24] = uint8(uint64(x26)&0x7f | 0x80)
+				j24++
+				x26 >>= 7
 			}
-			dAtA[j20] = uint8(x22)
-			j20++
+			dAtA[j24] = uint8(x26)
+			j24++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize21))
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize25))
 		i--
 		dAtA[i] = 0x2a
 	}
 	if len(m.Remaining) > 0 {
-		var pksize24 int
+		var pksize28 int
 		for _, num := range m.Remaining {
-			pksize24 += protohelpers.SizeOfVarint(uint64(num))
+			pksize28 += protohelpers.SizeOfVarint(uint64(num))
 		}
-		i -= pksize24
-		j23 := i
+		i -= pksize28
+		j27 := i
 		for _, num := range m.Remaining {
 			for num >= 1<<7 {
-				dAtA[j23] = uint8(uint64(num)&0x7f | 0x80)
+				dAtA[j27] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
-				j23++
+				j27++
 			}
-			dAtA[j23] = uint8(num)
-			j23++
+			dAtA[j27] = uint8(num)
+			j27++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize24))
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize28))
 		i--
 		dAtA[i] = 0x22
 	}
 	if len(m.Bursts) > 0 {
-		var pksize26 int
+		var pksize30 int
 		for _, num := range m.Bursts {
-			pksize26 += protohelpers.SizeOfVarint(uint64(num))
+			pksize30 += protohelpers.SizeOfVarint(uint64(num))
 		}
-		i -= pksize26
-		j25 := i
+		i -= pksize30
+		j29 := i
 		for _, num := range m.Bursts {
 			for num >= 1<<7 {
-				dAtA[j25] = uint8(uint64(num)&0x7f | 0x80)
+				dAtA[j29] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
-				j25++
+				j29++
 			}
-			dAtA[j25] = uint8(num)
-			j25++
+			dAtA[j29] = uint8(num)
+			j29++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize26))
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize30))
 		i--
 		dAtA[i] = 0x1a
 	}
@@ -1448,22 +1592,22 @@ func (m *Outcomes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x12
 	}
 	if len(m.Seqs) > 0 {
-		var pksize28 int
+		var pksize32 int
 		for _, num := range m.Seqs {
-			pksize28 += protohelpers.SizeOfVarint(uint64(num))
+			pksize32 += protohelpers.SizeOfVarint(uint64(num))
 		}
-		i -= pksize28
-		j27 := i
+		i -= pksize32
+		j31 := i
 		for _, num := range m.Seqs {
 			for num >= 1<<7 {
-				dAtA[j27] = uint8(uint64(num)&0x7f | 0x80)
+				dAtA[j31] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
-				j27++
+				j31++
 			}
-			dAtA[j27] = uint8(num)
-			j27++
+			dAtA[j31] = uint8(num)
+			j31++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize28))
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize32))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -3269,6 +3413,10 @@ func (m *Checks) ResetVT() {
 		f10 := m.AgesNs[:0]
 		f11 := m.DryCosts[:0]
 		f12 := m.MaxWaitsNs[:0]
+		f13 := m.Partitions[:0]
+		f14 := m.Linked[:0]
+		f15 := m.Shadowed[:0]
+		f16 := m.PausesNs[:0]
 		m.Reset()
 		m.Seqs = f0
 		m.Costs = f1
@@ -3283,6 +3431,10 @@ func (m *Checks) ResetVT() {
 		m.AgesNs = f10
 		m.DryCosts = f11
 		m.MaxWaitsNs = f12
+		m.Partitions = f13
+		m.Linked = f14
+		m.Shadowed = f15
+		m.PausesNs = f16
 	}
 }
 func (m *Checks) ReturnToVTPool() {
@@ -3325,6 +3477,8 @@ func (m *Outcomes) ResetVT() {
 		f13 := m.UnchangedNs[:0]
 		f14 := m.Notices[:0]
 		f15 := m.Swapped[:0]
+		f16 := m.Withheld[:0]
+		f17 := m.Paused[:0]
 		m.Reset()
 		m.Seqs = f0
 		m.Allowed = f1
@@ -3342,6 +3496,8 @@ func (m *Outcomes) ResetVT() {
 		m.UnchangedNs = f13
 		m.Notices = f14
 		m.Swapped = f15
+		m.Withheld = f16
+		m.Paused = f17
 	}
 }
 func (m *Outcomes) ReturnToVTPool() {
@@ -3661,6 +3817,9 @@ func (m *Detail) SizeVT() (n int) {
 	if m.LockLifted {
 		n += 2
 	}
+	if m.LockPaused {
+		n += 2
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -3757,6 +3916,34 @@ func (m *Checks) SizeVT() (n int) {
 	}
 	if m.SentUs != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.SentUs))
+	}
+	if len(m.Partitions) > 0 {
+		l = 0
+		for _, e := range m.Partitions {
+			l += protohelpers.SizeOfVarint(uint64(e))
+		}
+		n += 2 + protohelpers.SizeOfVarint(uint64(l)) + l
+	}
+	if len(m.Linked) > 0 {
+		l = 0
+		for _, e := range m.Linked {
+			l += protohelpers.SizeOfVarint(uint64(e))
+		}
+		n += 2 + protohelpers.SizeOfVarint(uint64(l)) + l
+	}
+	if len(m.Shadowed) > 0 {
+		l = 0
+		for _, e := range m.Shadowed {
+			l += protohelpers.SizeOfVarint(uint64(e))
+		}
+		n += 2 + protohelpers.SizeOfVarint(uint64(l)) + l
+	}
+	if len(m.PausesNs) > 0 {
+		l = 0
+		for _, e := range m.PausesNs {
+			l += protohelpers.SizeOfVarint(uint64(e))
+		}
+		n += 2 + protohelpers.SizeOfVarint(uint64(l)) + l
 	}
 	n += len(m.unknownFields)
 	return n
@@ -3870,6 +4057,20 @@ func (m *Outcomes) SizeVT() (n int) {
 	if len(m.Swapped) > 0 {
 		l = 0
 		for _, e := range m.Swapped {
+			l += protohelpers.SizeOfVarint(uint64(e))
+		}
+		n += 2 + protohelpers.SizeOfVarint(uint64(l)) + l
+	}
+	if len(m.Withheld) > 0 {
+		l = 0
+		for _, e := range m.Withheld {
+			l += protohelpers.SizeOfVarint(uint64(e))
+		}
+		n += 2 + protohelpers.SizeOfVarint(uint64(l)) + l
+	}
+	if len(m.Paused) > 0 {
+		l = 0
+		for _, e := range m.Paused {
 			l += protohelpers.SizeOfVarint(uint64(e))
 		}
 		n += 2 + protohelpers.SizeOfVarint(uint64(l)) + l
@@ -6634,6 +6835,26 @@ func (m *Detail) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.LockLifted = bool(v != 0)
+		case 11:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field LockPaused", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.LockPaused = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -7639,6 +7860,310 @@ func (m *Checks) UnmarshalVT(dAtA []byte) error {
 				if b < 0x80 {
 					break
 				}
+			}
+		case 16:
+			if wireType == 0 {
+				var v int64
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					v |= int64(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				m.Partitions = append(m.Partitions, v)
+			} else if wireType == 2 {
+				var packedLen int
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					packedLen |= int(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				if packedLen < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				var count int
+				for _, integer := range dAtA[iNdEx:postIndex] {
+					if integer < 128 {
+						count++
+					}
+				}
+				elementCount = count
+				if elementCount != 0 && len(m.Partitions) == 0 && cap(m.Partitions) < elementCount {
+					m.Partitions = make([]int64, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v int64
+					for shift := uint(0); ; shift += 7 {
+						if shift >= 64 {
+							return protohelpers.ErrIntOverflow
+						}
+						if iNdEx >= l {
+							return io.ErrUnexpectedEOF
+						}
+						b := dAtA[iNdEx]
+						iNdEx++
+						v |= int64(b&0x7F) << shift
+						if b < 0x80 {
+							break
+						}
+					}
+					m.Partitions = append(m.Partitions, v)
+				}
+			} else {
+				return fmt.Errorf("proto: wrong wireType = %d for field Partitions", wireType)
+			}
+		case 17:
+			if wireType == 0 {
+				var v uint32
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					v |= uint32(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				m.Linked = append(m.Linked, v)
+			} else if wireType == 2 {
+				var packedLen int
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					packedLen |= int(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				if packedLen < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				var count int
+				for _, integer := range dAtA[iNdEx:postIndex] {
+					if integer < 128 {
+						count++
+					}
+				}
+				elementCount = count
+				if elementCount != 0 && len(m.Linked) == 0 && cap(m.Linked) < elementCount {
+					m.Linked = make([]uint32, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v uint32
+					for shift := uint(0); ; shift += 7 {
+						if shift >= 64 {
+							return protohelpers.ErrIntOverflow
+						}
+						if iNdEx >= l {
+							return io.ErrUnexpectedEOF
+						}
+						b := dAtA[iNdEx]
+						iNdEx++
+						v |= uint32(b&0x7F) << shift
+						if b < 0x80 {
+							break
+						}
+					}
+					m.Linked = append(m.Linked, v)
+				}
+			} else {
+				return fmt.Errorf("proto: wrong wireType = %d for field Linked", wireType)
+			}
+		case 18:
+			if wireType == 0 {
+				var v uint32
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					v |= uint32(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				m.Shadowed = append(m.Shadowed, v)
+			} else if wireType == 2 {
+				var packedLen int
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					packedLen |= int(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				if packedLen < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				var count int
+				for _, integer := range dAtA[iNdEx:postIndex] {
+					if integer < 128 {
+						count++
+					}
+				}
+				elementCount = count
+				if elementCount != 0 && len(m.Shadowed) == 0 && cap(m.Shadowed) < elementCount {
+					m.Shadowed = make([]uint32, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v uint32
+					for shift := uint(0); ; shift += 7 {
+						if shift >= 64 {
+							return protohelpers.ErrIntOverflow
+						}
+						if iNdEx >= l {
+							return io.ErrUnexpectedEOF
+						}
+						b := dAtA[iNdEx]
+						iNdEx++
+						v |= uint32(b&0x7F) << shift
+						if b < 0x80 {
+							break
+						}
+					}
+					m.Shadowed = append(m.Shadowed, v)
+				}
+			} else {
+				return fmt.Errorf("proto: wrong wireType = %d for field Shadowed", wireType)
+			}
+		case 19:
+			if wireType == 0 {
+				var v int64
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					v |= int64(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				m.PausesNs = append(m.PausesNs, v)
+			} else if wireType == 2 {
+				var packedLen int
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					packedLen |= int(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				if packedLen < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				var count int
+				for _, integer := range dAtA[iNdEx:postIndex] {
+					if integer < 128 {
+						count++
+					}
+				}
+				elementCount = count
+				if elementCount != 0 && len(m.PausesNs) == 0 && cap(m.PausesNs) < elementCount {
+					m.PausesNs = make([]int64, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v int64
+					for shift := uint(0); ; shift += 7 {
+						if shift >= 64 {
+							return protohelpers.ErrIntOverflow
+						}
+						if iNdEx >= l {
+							return io.ErrUnexpectedEOF
+						}
+						b := dAtA[iNdEx]
+						iNdEx++
+						v |= int64(b&0x7F) << shift
+						if b < 0x80 {
+							break
+						}
+					}
+					m.PausesNs = append(m.PausesNs, v)
+				}
+			} else {
+				return fmt.Errorf("proto: wrong wireType = %d for field PausesNs", wireType)
 			}
 		default:
 			iNdEx = preIndex
@@ -8834,6 +9359,158 @@ func (m *Outcomes) UnmarshalVT(dAtA []byte) error {
 				}
 			} else {
 				return fmt.Errorf("proto: wrong wireType = %d for field Swapped", wireType)
+			}
+		case 17:
+			if wireType == 0 {
+				var v uint32
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					v |= uint32(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				m.Withheld = append(m.Withheld, v)
+			} else if wireType == 2 {
+				var packedLen int
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					packedLen |= int(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				if packedLen < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				var count int
+				for _, integer := range dAtA[iNdEx:postIndex] {
+					if integer < 128 {
+						count++
+					}
+				}
+				elementCount = count
+				if elementCount != 0 && len(m.Withheld) == 0 && cap(m.Withheld) < elementCount {
+					m.Withheld = make([]uint32, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v uint32
+					for shift := uint(0); ; shift += 7 {
+						if shift >= 64 {
+							return protohelpers.ErrIntOverflow
+						}
+						if iNdEx >= l {
+							return io.ErrUnexpectedEOF
+						}
+						b := dAtA[iNdEx]
+						iNdEx++
+						v |= uint32(b&0x7F) << shift
+						if b < 0x80 {
+							break
+						}
+					}
+					m.Withheld = append(m.Withheld, v)
+				}
+			} else {
+				return fmt.Errorf("proto: wrong wireType = %d for field Withheld", wireType)
+			}
+		case 18:
+			if wireType == 0 {
+				var v uint32
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					v |= uint32(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				m.Paused = append(m.Paused, v)
+			} else if wireType == 2 {
+				var packedLen int
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					packedLen |= int(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				if packedLen < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				var count int
+				for _, integer := range dAtA[iNdEx:postIndex] {
+					if integer < 128 {
+						count++
+					}
+				}
+				elementCount = count
+				if elementCount != 0 && len(m.Paused) == 0 && cap(m.Paused) < elementCount {
+					m.Paused = make([]uint32, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v uint32
+					for shift := uint(0); ; shift += 7 {
+						if shift >= 64 {
+							return protohelpers.ErrIntOverflow
+						}
+						if iNdEx >= l {
+							return io.ErrUnexpectedEOF
+						}
+						b := dAtA[iNdEx]
+						iNdEx++
+						v |= uint32(b&0x7F) << shift
+						if b < 0x80 {
+							break
+						}
+					}
+					m.Paused = append(m.Paused, v)
+				}
+			} else {
+				return fmt.Errorf("proto: wrong wireType = %d for field Paused", wireType)
 			}
 		default:
 			iNdEx = preIndex

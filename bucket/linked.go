@@ -1,0 +1,209 @@
+package bucket
+
+import (
+	"time"
+
+	"github.com/tokenring/tokenring/bucket/internal/calendar"
+)
+
+// Linked takes are decided in one step, under the lock of their partition and at one moment:
+//
+//	dry run of each ─> all allow ─> apply all, with the longest of their waits
+//	                └> one denies ─> apply only the denied ones, which take nothing but may begin a lockout
+//
+// A new bucket needs room, and eviction cannot run under the lock. So if the takes are allowed and a bucket is missing,
+// the store unlocks, reserves room, and starts again.
+
+// LinkedPrefix returns how many leading takes are linked with each other: see Take.Linked. That is 1 if the first one is
+// not linked. The slice must not be empty.
+func LinkedPrefix(takes []Take) int {
+	n := 1
+	for n < len(takes) && takes[n-1].Linked && takes[n].Partition == takes[0].Partition {
+		n++
+	}
+	return n
+}
+
+// A linkedTake is one take of a call of TakeAll, with what the store knows about its bucket.
+type linkedTake struct {
+	hash    uint32
+	at      int  // position of the bucket in the shard, or -1; valid while the shard is locked
+	hasRoom bool // room is reserved, and not used yet
+	room    room
+	created bool  // the bucket is new
+	grown   int64 // bytes that the take has added to the store
+}
+
+// TakeAll decides takes of different buckets in one partition together: outs[i] is the outcome of takes[i]. If a take or
+// a dry run without Take.Shadow is denied, nothing is taken from any bucket: see Outcome.Withheld. If there is an error,
+// all outcomes have it.
+//
+// Takes of rates that reserve tokens all get the same Wait, and each bucket is charged as of that start. The wait is at
+// most the shortest of their MaxWait.
+func (s *Store) TakeAll(takes []Take, outs []Outcome) {
+	var space [4]linkedTake
+	all := space[:0]
+	for i := range takes {
+		all = append(all, linkedTake{hash: s.hash(takes[i].Key)})
+	}
+	for !s.tryTakeAll(takes, outs, all) {
+		if !s.reserveMissing(takes, all) {
+			failAll(outs, ErrFull)
+			break
+		}
+	}
+	for i := range all {
+		switch l := &all[i]; {
+		case l.hasRoom:
+			s.keys.Add(-1)
+		case l.grown > 0:
+			s.makeRoomAfter(&takes[i], &outs[i], !l.created, l.grown)
+		}
+	}
+}
+
+func failAll(outs []Outcome, err error) {
+	for i := range outs {
+		outs[i] = Outcome{Err: err}
+	}
+}
+
+// lacksRoom reports whether the take t has to create its bucket, and has no room for it yet.
+func (s *Store) lacksRoom(t *Take, l *linkedTake) bool {
+	return l.at < 0 && !l.hasRoom && t.Op().Fits(t.Limit) && s.needsBucket(t)
+}
+
+// reserveMissing reserves room for the buckets that tryTakeAll has not found, and reports whether there is enough. Each
+// take reserves at most once, so TakeAll ends even if the room for one bucket is made by evicting another.
+func (s *Store) reserveMissing(takes []Take, all []linkedTake) bool {
+	for i := range all {
+		if l := &all[i]; s.lacksRoom(&takes[i], l) {
+			l.room, l.hasRoom = s.reserveRoom(&takes[i], l.hash)
+			if !l.hasRoom {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// tryTakeAll is TakeAll for takes whose buckets exist or have room. Otherwise it takes nothing, and returns false.
+func (s *Store) tryTakeAll(takes []Take, outs []Outcome, all []linkedTake) (done bool) {
+	sh := &s.shards[takes[0].Partition]
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	now := s.now()
+	if err := s.checkDeciding(sh, now); err != nil {
+		failAll(outs, err)
+		return true
+	}
+	maxWait := sharedMaxWait(takes)
+	allowed := true
+	var start time.Duration
+	for i := range takes {
+		t, l, o := &takes[i], &all[i], &outs[i]
+		l.at = sh.find(l.hash, t.Name, t.Key)
+		if t.canVeto() {
+			l.grown += sh.decideLinked(l.at, t.asDryRun(maxWait), 0, now, o)
+			allowed = allowed && o.Allowed
+			start = max(start, o.Wait)
+		}
+	}
+	if !allowed {
+		sh.denyAll(takes, outs, all, maxWait, now)
+		return true
+	}
+	for i := range takes {
+		if s.lacksRoom(&takes[i], &all[i]) {
+			return false
+		}
+	}
+	sh.applyAll(takes, outs, all, start, now)
+	return true
+}
+
+// canVeto reports whether a denial of the take stops the takes that it is linked with. A charge is counted in any case.
+func (t *Take) canVeto() bool { return t.Asks() && t.Op() != OpCharge && !t.Shadow }
+
+// sharedMaxWait returns the longest wait that all enforced takes and their limits accept.
+func sharedMaxWait(takes []Take) time.Duration {
+	longest := LongestWait
+	for i := range takes {
+		if t := &takes[i]; t.canVeto() {
+			longest = min(longest, t.MaxWait, t.Limit.Options().MaxWait)
+		}
+	}
+	return longest
+}
+
+// asDryRun returns an operation that changes nothing. It is a dry run with this MaxWait if t can be denied, and
+// otherwise a peek. An operation that its limit does not support stays as it is, to be denied.
+func (t Take) asDryRun(maxWait time.Duration) Take {
+	if !t.Op().Fits(t.Limit) {
+		return t
+	}
+	if t.Op().Consumes() && !t.Charge {
+		t.DryCost = t.Cost
+	}
+	t.Cost = 0
+	t.Charge = false
+	t.Locks = false
+	t.Pause = 0
+	t.Lease = LeaseID{}
+	t.MaxWait = maxWait
+	return t
+}
+
+// applyAll applies linked takes that their dry runs have allowed. The enforced ones wait for the time start. The caller
+// holds the lock.
+func (s *shard) applyAll(takes []Take, outs []Outcome, all []linkedTake, start time.Duration, now calendar.Moment) {
+	for i := range takes {
+		t, l := &takes[i], &all[i]
+		if l.at < 0 && l.hasRoom {
+			l.at = len(s.entries)
+			l.grown += s.insertFull(t, l.hash, l.room.flags, now) - l.room.freed
+			l.hasRoom, l.created = false, true
+		}
+		ownStart := start
+		if !t.canVeto() {
+			ownStart = 0
+		}
+		l.grown += s.decideLinked(l.at, *t, ownStart, now, &outs[i])
+	}
+}
+
+// denyAll completes the outcomes of linked takes of which a dry run has denied at least one. The caller holds the lock.
+func (s *shard) denyAll(takes []Take, outs []Outcome, all []linkedTake, maxWait time.Duration, now calendar.Moment) {
+	for i := range takes {
+		t, l, o := takes[i], &all[i], &outs[i]
+		if t.canVeto() && !o.Allowed {
+			t.MaxWait = maxWait
+			l.grown += s.decideLinked(l.at, t, 0, now, o)
+			continue
+		}
+		if !t.canVeto() {
+			l.grown += s.decideLinked(l.at, t.asDryRun(t.MaxWait), 0, now, o)
+		}
+		o.Withheld = true
+		o.Wait = 0
+	}
+}
+
+// decideLinked applies t to the bucket at position i, and returns by how many bytes that has grown. If i is -1, it decides
+// as a full bucket would. start is how long a take has to wait at least. The caller holds the lock.
+func (s *shard) decideLinked(i int, t Take, start time.Duration, now calendar.Moment, o *Outcome) (grown int64) {
+	*o = Outcome{}
+	switch {
+	case !t.Op().Fits(t.Limit):
+		o.Decision = Mismatch(t.Limit)
+	case i < 0:
+		req := t.request()
+		req.Start = start
+		o.set(&t, new(req.DecideFull(now)), "")
+	case start > 0:
+		return s.applyRequest(i, &t, start, now, o)
+	default:
+		return s.apply(i, &t, now, o)
+	}
+	return 0
+}
