@@ -56,15 +56,20 @@ type Check struct {
 	// DryCost makes a check with Cost 0 a dry run. The answer has the verdict, RetryAfter and Wait that a check with
 	// this cost would get, and otherwise the numbers of a peek.
 	DryCost int64
-	// MaxWait lets a check of a single rate limit reserve tokens that refill within this time, capped by the limit's
-	// max_wait. The caller must then sleep for Answer.Wait.
+	// MaxWait lets a check of a rate limit reserve tokens that refill within this time, capped by the limit's max_wait. The
+	// caller must then sleep for Answer.Wait. The parts of a multi-limit check may have it if they are colocated rates with
+	// one key, and then get one wait.
 	MaxWait time.Duration
+	// Pause, if above 0, denies the key for this time, capped by the limit's max_pause. Cost must be 0. In a multi-limit
+	// check it applies to the limits that have a max_pause.
+	Pause time.Duration
 	// Standby may give a denied check the tokens that another caller has reserved and then abandoned. It may be nil, and
 	// is ignored if the call has multi-limit checks.
 	Standby Standby
 	// Recall marks an operator's check. It reaches the bucket even if the key is banned, and a quota fills in Answer.Customer.
 	Recall bool
 
+	inOneStep    bool           // it is a part of a multi-limit check that one owner decides: see colocated.go
 	held         bool           // the tokens may yet be refunded, if another limit of the same check denies: see bucket.Take.Held
 	lease        bucket.LeaseID // the lease to acquire, renew or release, for a concurrency limit
 	keyFromLease bool           // Key comes from a lease, and is used as it is, even if the limit has begun to hash its keys since
@@ -77,7 +82,12 @@ type Check struct {
 }
 
 // Op returns the operation that the check requests. For a concurrency limit, the node later turns OpTake into OpAcquire.
-func (c *Check) Op() bucket.Op { return bucket.OpOf(c.Cost, c.Charge, c.lease) }
+func (c *Check) Op() bucket.Op {
+	if c.Pause > 0 {
+		return bucket.OpPause
+	}
+	return bucket.OpOf(c.Cost, c.Charge, c.lease)
+}
 
 // Settles reports whether the check charges for a request that was already served, so that a denial blocks no request.
 // A charge with Check.Bucket does not count: it comes from Envoy, which may enforce the answer.
@@ -127,6 +137,9 @@ type Answer struct {
 	ShadowDenied bool             // the limit would have denied the check, but is in shadow mode
 	Shadow       bool             // the limit is in shadow mode (counted but not enforced), so the client need not obey its numbers
 	HasLockout   bool             // the limit locks a key out for a while after a denial
+	CanPause     bool             // the limit has a max_pause, so that a check may have a Pause
+	Colocated    bool             // the limit has colocate_with: see Node.ColocateWith
+	withheld     bool             // nothing was taken, because another limit of the same check has denied it
 	undoPurpose  fallback.Purpose // with Degraded: where the tokens were counted, and so where a rollback must refund them
 	unenforced   bool             // the caller ignores a denial: see Check.Unenforced
 	settles      bool             // the check charges for a request that was already served: see Check.Settles
@@ -194,11 +207,23 @@ func (e *AnchorError) Error() string {
 }
 
 // A WaitError says that a check has set MaxWait where tokens cannot be reserved: on a limit that is not a rate, or in a
-// multi-limit check.
+// multi-limit check that is not decided in one step.
 type WaitError struct{ Limit string }
 
 func (e *WaitError) Error() string {
-	return fmt.Sprintf("max_wait_ms: limit %q has no reservations: expected a single limit with a rate, whose tokens come back one by one", e.Limit)
+	return fmt.Sprintf("max_wait_ms: limit %q has no reservations: expected a limit with a rate, whose tokens come back one by one", e.Limit)
+}
+
+// A jointWaitError is a WaitError that says why the limits of a multi-limit check cannot wait together.
+type jointWaitError struct {
+	*WaitError
+	reason string
+}
+
+func (e jointWaitError) Unwrap() error { return e.WaitError }
+
+func (e jointWaitError) Error() string {
+	return "max_wait_ms: several limits wait together only if one node decides them in one step, " + e.reason
 }
 
 // inlineName returns the name under which a store keeps the buckets of a limit that a check carries inline. The name

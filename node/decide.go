@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"math/rand/v2"
@@ -44,12 +45,20 @@ func BudgetAfter(waited, budget time.Duration) time.Duration {
 	return budget
 }
 
-// decideCall decides all checks of one call, then counts and reports their answers. timeout is the longest wait for
-// other nodes. callTimeout bounds the whole call, even if all nodes respond.
+// A call has what all checks of one call of Node.Check share.
+type call struct {
+	limits  *countedLimits
+	timeout time.Duration // the longest wait for nodes that do not respond
+	// callTimeout is how long the whole call may take, even if all nodes respond. After that its caller no longer waits
+	// for the answer.
+	callTimeout time.Duration
+}
+
+// decideCall decides all checks of one call, then counts and reports their answers. The timeouts are those of a call.
 func (n *Node) decideCall(ctx context.Context, timeout, callTimeout time.Duration, checks []Check, answers []Answer) {
 	set := n.limits.Load()
 	if hasMultiLimitCheck(checks) {
-		n.decideMultiCall(ctx, set, timeout, callTimeout, checks, answers)
+		n.decideWithMultiLimit(ctx, call{set, timeout, callTimeout}, checks, answers)
 		return
 	}
 	n.decideBatch(ctx, set, timeout, checks, answers)
@@ -83,16 +92,24 @@ func (n *Node) decideBatch(
 	n.recycle(b)
 }
 
-// resolveAndRoute prepares check i of a batch. It finds the rule that applies to the check, turns the check into a
-// [bucket.Take], and queues that for the node that owns its bucket. Checks that need no owner are answered at once:
-// invalid ones, those whose rule allows or denies everything, and those for which a denial is cached.
+// resolveAndRoute prepares check i of a batch, and queues it for the node that owns its bucket.
 func (n *Node) resolveAndRoute(b *batch, i int) {
+	var take bucket.Take
+	if rule := n.resolve(b, i, &take); rule != nil {
+		n.route(b, i, &take, rule)
+	}
+}
+
+// resolve finds the rule that applies to check i of a batch, and turns the check into the take t, which must be zero.
+// It returns nil for checks that need no owner, which it answers at once: invalid ones, and those whose rule allows or
+// denies everything.
+func (n *Node) resolve(b *batch, i int, t *bucket.Take) *limits.Rule {
 	c, a := &b.checks[i], &b.answers[i]
 
 	rule, name, key := n.resolveLimit(b, c)
 	if rule == nil {
 		*a = Answer{Limit: UnknownLimit, Key: c.Key, Node: n.config.ID, Err: &UnknownLimitError{Name: c.Limit}}
-		return
+		return nil
 	}
 	var choice limits.Choice
 	if rule.Planned || c.Plan != "" {
@@ -100,33 +117,38 @@ func (n *Node) resolveAndRoute(b *batch, i int) {
 	}
 	b.setRule(i, rule)
 	n.initAnswer(a, c, rule, key, choice)
-	a.Err = validateOptions(c, rule, a.Kind)
+	maxPause := b.limits.maxPauses[name]
+	placement := b.limits.placementOf(name)
+	a.CanPause = maxPause > 0 && n.pauseObstacle() == nil
+	a.Colocated = placement != name
+	a.Err = n.validateOptions(c, rule, a)
 	if a.Err != nil {
-		return
+		return nil
 	}
 
 	if ban := rule.Layer(limits.Ban); ban != nil {
 		rule, a.Err = b.applyBan(i, ban)
 		if a.Err != nil {
-			return
+			return nil
 		}
 	}
 	isHidden := false
 	if rule.Limit.Burst() == 0 && !c.Inline {
 		rule, isHidden = b.useHiddenRule(i, name, rule)
 	}
-	lease, err := leaseFor(c, rule)
-	if err != nil {
-		a.Err = err
-		return
-	}
-	if answerWithoutBucket(a, c, rule) {
-		return
+	t.Lease, a.Err = leaseFor(c, rule)
+	if a.Err != nil || answerWithoutBucket(a, c, rule) {
+		return nil
 	}
 
-	take := bucket.Take{Partition: ring.Partition(name, key), Name: name, Key: key, Lease: lease}
-	n.fillTake(&take, c, rule, choice, isHidden)
-	n.route(b, i, &take, rule)
+	t.Name, t.Key = name, key
+	t.Partition, t.Colocated = ring.Partition(placement, key), a.Colocated
+	t.Pause = min(c.Pause, maxPause)
+	n.fillTake(t, c, rule, choice, isHidden)
+	if c.Cost == bucket.Unlock {
+		t.Cost = unlockCost(rule.Limit, a.CanPause)
+	}
+	return rule
 }
 
 // resolveLimit returns the rule for a check's limit and key, or nil if the limit is not defined. It also returns the
@@ -196,20 +218,23 @@ func (n *Node) initAnswer(a *Answer, c *Check, rule *limits.Rule, key string, ch
 	}
 }
 
-// validateOptions returns an error if a check names a billing day, or offers to wait, and its limit does not support
-// that.
-func validateOptions(c *Check, rule *limits.Rule, kind Kind) error {
+// validateOptions returns an error if a check names a billing day, offers to wait or pauses its key, and its limit does
+// not support that. a is the answer as initAnswer has prepared it.
+func (n *Node) validateOptions(c *Check, rule *limits.Rule, a *Answer) error {
 	if c.AnchorDay != 0 {
 		inRange := c.AnchorDay > 0 && c.AnchorDay <= bucket.MaxAnchorDay
 		if !inRange || !rule.Anchored() {
 			return &AnchorError{rule.Name}
 		}
 	}
-	if c.MaxWait > 0 {
-		canReserve := kind.row().Continuous && !c.Joint
-		if !canReserve {
-			return &WaitError{rule.Name}
-		}
+	switch {
+	case c.Pause > 0:
+		return n.validatePause(c, a)
+	case c.MaxWait <= 0:
+	case !a.Kind.row().Continuous:
+		return &WaitError{rule.Name}
+	case c.Joint && !c.inOneStep:
+		return jointWaitError{&WaitError{rule.Name}, cmp.Or(n.oneStepObstacle(), notColocated)}
 	}
 	return nil
 }
@@ -268,7 +293,7 @@ func (b *batch) useHiddenRule(i int, name string, rule *limits.Rule) (*limits.Ru
 // operator's peek at a quota.
 func reachesHiddenBucket(c *Check, limit bucket.Limit) bool {
 	switch op := c.Op(); op {
-	case bucket.OpTake:
+	case bucket.OpTake, bucket.OpPause:
 		return false
 	case bucket.OpPeek:
 		return c.Recall && limit.IsQuota() && op.Fits(limit)
@@ -311,9 +336,6 @@ func (n *Node) fillTake(t *bucket.Take, c *Check, rule *limits.Rule, choice limi
 	t.Tier.StandIn = isHidden
 	t.Notices = n.thresholds != nil && rule.NotifyAt() != nil && rule.Limit.IsQuota()
 	t.DropIfLate = rule.OnFailure == limits.Deny && !rule.Shadow && !c.Unenforced
-	if c.Cost == bucket.Unlock {
-		t.Cost = unlockCost(rule.Limit)
-	}
 	if c.MaxWait > 0 {
 		t.MaxWait = min(c.MaxWait, rule.Limit.Options().MaxWait)
 	}
@@ -323,16 +345,18 @@ func (n *Node) fillTake(t *bucket.Take, c *Check, rule *limits.Rule, choice limi
 	}
 }
 
-// unlockCost returns the special cost that ends the lockout of a key, or 0 if the limit has no lockout. The bucket of a
-// rate or a window is also reset, since the key's next check would otherwise be denied and lock it out again.
-func unlockCost(l bucket.Limit) int64 {
+// unlockCost returns the special cost that ends the lockout or the pause of a key, or 0 if the limit has neither. If a
+// rate or a window has a lockout, its bucket is also reset, since the key's next check would otherwise be denied and lock
+// it out again.
+func unlockCost(l bucket.Limit, canPause bool) int64 {
+	hasLockout := l.Options().Lockout > 0
 	switch {
-	case l.Options().Lockout == 0:
-		return 0
-	case l.IsQuota():
+	case hasLockout && !l.IsQuota():
+		return bucket.Reset
+	case hasLockout || canPause:
 		return bucket.Unlock
 	}
-	return bucket.Reset
+	return 0
 }
 
 // chargeIfMetered turns a request for tokens into a charge if its rule only counts usage and denies nothing. Unlike a
@@ -472,6 +496,7 @@ func (g *group) writeAnswer(i int, a *Answer, nodeID string) {
 	a.Decision = o.Decision
 	a.Usage = o.Usage
 	a.Customer = o.Customer
+	a.withheld = a.withheld || o.Withheld
 	a.Node = nodeID
 	if retriedAt, ok := g.decidedBy[i]; ok {
 		a.Node = retriedAt
@@ -480,7 +505,7 @@ func (g *group) writeAnswer(i int, a *Answer, nodeID string) {
 		a.Usage = deriveUsage(t.Limit, &a.Decision, g.begin)
 		o.Usage = a.Usage
 	}
-	if t.DryCost > 0 {
+	if t.DryCost > 0 && !o.Withheld {
 		a.finishDryRun(t.DryCost)
 	}
 	if a.Kind.row().Leases {
@@ -502,12 +527,15 @@ func (n *Node) learnFromDecision(b *batch, g *group, i int, path path, took time
 		n.recentDenials.Add(t, o, g.begin.Add(took))
 	}
 	n.demand.Learn(t, o, g.begin)
-	if o.LockBegan || o.Period != 0 { // only a new lockout or a quota can cause an event
+	if mayCauseEvent := o.LockBegan || o.Period != 0; mayCauseEvent && !o.Withheld {
 		n.observeOutcome(b.rules[at], a.Plan, t, o)
 		a.notice = noticeOf(b.rules[at], a.Plan, t, o, g.begin)
 	}
 	if path == pathForwarded {
 		n.updateDenialCache(t, o, a.Node)
+	}
+	if g.resentAfterLoss != nil {
+		n.releaseIfStranded(b, g, i)
 	}
 }
 
@@ -551,7 +579,7 @@ func (b *batch) adjustVerdicts() {
 			a.Allowed = true
 			a.ShadowDenied = true
 			a.RetryAfter = 0
-			a.LockedFor = 0
+			a.LockedFor, a.Paused = 0, false
 		case r.Shadow:
 			a.Wait = 0
 		}
@@ -609,7 +637,7 @@ func (n *Node) observe(set *countedLimits, checks []Check, answers []Answer) (no
 	return notices
 }
 
-// observeOutcome passes a decision to the Observer if it has started a lockout, or may have crossed a quota threshold.
+// observeOutcome passes a decision to the Observer if it has started a lockout or a pause, or may have crossed a quota threshold.
 // The rule may be nil.
 func (n *Node) observeOutcome(rule *limits.Rule, plan string, t *bucket.Take, o *bucket.Outcome) {
 	if n.config.Observer == nil || rule == nil {

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/internal/fallback"
@@ -39,36 +40,62 @@ func markInDoubt(takes []bucket.Take, outs []bucket.Outcome, sent int64) {
 	}
 }
 
-// retryFor returns what to send to the current owner as the retry of an undecided take. Normally that is the take
-// itself. If a different node may already have applied it, the owner gets a peek instead: see fitsNewOwner.
+// retriesFor returns what to send to the current owner as the retry of one undecided take, or of several linked ones.
+// Normally that is the take itself. If a different node may already have applied it, the owner gets a peek instead: see
+// fitsNewOwner.
 //
 // A plain take from a rate limit is the exception, and is sent again as a new take. The old owner has nearly always
 // died without replicating it, and otherwise the refill soon makes up for counting it twice. That does not hold for a
 // limit with a lockout, which the second take could trigger.
-func retryFor(t *bucket.Take, owner uint64) bucket.Take {
-	switch {
-	case !t.Repeat || t.ID.To == owner:
-	case t.Op() == bucket.OpTake && kinds.RowOf(t.Limit).MayRepeat(t.Limit.Options().Lockout > 0):
-		fresh := *t // t keeps its deduplication id until the new owner may have applied this copy: see group.mergeRetry
-		fresh.ID, fresh.Repeat = bucket.OpID{}, false
-		return fresh
-	default:
-		return peekOf(*t)
+//
+// If one of several linked takes cannot be sent again, none takes tokens, since the failure policy may yet deny their
+// check. They become dry runs, so that a linked slot is acquired only if they would be allowed.
+func retriesFor(takes []bucket.Take, owner uint64) []bucket.Take {
+	inDoubt := func(t bucket.Take) bool { return t.Repeat && t.ID.To != owner }
+	cannotRepeat := func(t bucket.Take) bool {
+		mayRepeat := t.Op() == bucket.OpTake && kinds.RowOf(t.Limit).MayRepeat(t.Limit.Options().Lockout > 0)
+		return inDoubt(t) && !mayRepeat
 	}
-	return *t
+	onlyPeeks := slices.ContainsFunc(takes, cannotRepeat)
+	retries := slices.Clone(takes) // the originals keep their ids until the new owner may have applied these: see group.mergeRetry
+	for i := range retries {
+		switch t := &retries[i]; {
+		case !inDoubt(*t):
+		case !onlyPeeks:
+			t.ID, t.Repeat = bucket.OpID{}, false
+		case len(takes) > 1:
+			*t = dryRunOf(*t)
+		default:
+			*t = peekOf(*t)
+		}
+		retries[i].Linked = i+1 < len(retries)
+	}
+	return retries
 }
 
-// peekOf returns a peek at the bucket of a take. If the take may wait for its tokens, the peek is a dry run, which also
-// returns that wait.
+// peekOf returns a peek at the bucket of a take, which is not linked with others. If the take may wait for its tokens,
+// the peek is a dry run, which also returns that wait.
 func peekOf(t bucket.Take) bucket.Take {
 	if t.Op() == bucket.OpTake && t.MaxWait > 0 {
 		t.DryCost = t.Cost
 	}
 	t.Cost = 0
 	t.Charge = false
+	t.Pause = 0
+	t.Lease = bucket.LeaseID{}
+	t.Linked = false
 	t.ID = bucket.OpID{}
 	t.Repeat = false
 	return t
+}
+
+// dryRunOf is peekOf with the verdict that the take would get, if it is one that can be denied.
+func dryRunOf(t bucket.Take) bucket.Take {
+	dryRun := peekOf(t)
+	if t.Op().Consumes() && !t.Charge {
+		dryRun.DryCost = t.Cost
+	}
+	return dryRun
 }
 
 // fitsNewOwner reports whether, after a failover, the new owner has enough tokens for take i. The old owner may have

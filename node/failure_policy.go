@@ -153,6 +153,7 @@ func (n *Node) decideInRedis(ctx context.Context, all []undecidedTake, deadline 
 		t := &takes[i]
 		*t = *all[i].take // a copy: the original keeps its id, since the owner may have applied it
 		t.ID, t.Repeat = bucket.OpID{}, false
+		t.Linked = false
 		t.Limit = t.Limit.WithoutLockout()
 	}
 	ctx, cancel := context.WithDeadlineCause(ctx, deadline, errTimeout)

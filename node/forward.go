@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"math"
 	"slices"
 	"time"
@@ -184,12 +185,30 @@ func (n *Node) retryUntilDecided(callerCtx context.Context, g *group) {
 
 // canRetryAny reports whether a retry could decide any of the failed takes of a group.
 func (n *Node) canRetryAny(g *group) bool {
-	for i := range g.outs {
-		if g.outs[i].Err != nil && n.canRetry(g, i) {
-			return true
-		}
+	for range n.retriable(g) {
+		return true
 	}
 	return false
+}
+
+// retriable yields the start and the end of the failed takes of a group that a retry could decide: of each single one, and
+// of each series of linked ones, which are retried together or not at all.
+func (n *Node) retriable(g *group) iter.Seq2[int, int] {
+	return func(yield func(begin, end int) bool) {
+		for begin, end := 0, 0; begin < len(g.outs); begin = end {
+			end = begin + 1
+			if g.outs[begin].Err == nil {
+				continue
+			}
+			canRetry := n.canRetry(g, begin)
+			for ; g.takes[end-1].Linked && end < len(g.outs) && g.outs[end].Err != nil; end++ {
+				canRetry = canRetry && n.canRetry(g, end)
+			}
+			if canRetry && !yield(begin, end) {
+				return
+			}
+		}
+	}
 }
 
 // canRetry reports whether the failed take i could still be decided, by another node or at a later time.
@@ -225,11 +244,8 @@ func (n *Node) canResendAfterLoss(g *group, i int) bool {
 // disconnected nodes are also resent if mayHaveChanged is set, which says that ownership has changed or redialInterval
 // has passed. awaitsConnection reports whether any take failed for lack of a connection.
 func (n *Node) groupRetries(g *group, mayHaveChanged bool) (retries batch, awaitsConnection bool) {
-	for i := range g.outs {
+	for i, end := range n.retriable(g) {
 		t, err := &g.takes[i], g.outs[i].Err
-		if err == nil || !n.canRetry(g, i) {
-			continue
-		}
 		if moved, ok := errors.AsType[*MovedError](err); ok && moved.To.After(g.routes[i].Epoch) {
 			n.owners.Missed(t.Partition, moved.To)
 		}
@@ -242,15 +258,18 @@ func (n *Node) groupRetries(g *group, mayHaveChanged bool) (retries batch, await
 		if isDown {
 			awaitsConnection = true
 		}
-		if isFirstLoss {
-			g.markResentAfterLoss(i)
-		}
 
 		isRerouted := route != g.routes[i]
 		mayHaveRecovered := mayHaveChanged && (isDown || route.To == n.config.Boot)
-		if isRerouted || isFirstLoss || mayHaveRecovered {
-			g.routes[i] = route
-			retries.add(route, i, new(retryFor(t, route.To)))
+		if !isRerouted && !isFirstLoss && !mayHaveRecovered {
+			continue
+		}
+		for j, retry := range retriesFor(g.takes[i:end], route.To) {
+			if isFirstLoss {
+				g.markResentAfterLoss(i + j)
+			}
+			g.routes[i+j] = route
+			retries.add(route, i+j, &retry)
 		}
 	}
 	return retries, awaitsConnection

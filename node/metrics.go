@@ -90,6 +90,8 @@ func (m *metrics) withCounts(before *countedLimits, set *limits.Set, extraNames 
 		extraNames:   extraNames,
 		counts:       map[string]*checkCounts{},
 		hidden:       map[string]*limits.Rule{},
+		colocations:  map[string]string{},
+		maxPauses:    map[string]time.Duration{},
 		undefined:    before.undefined,
 		unknownPlans: m.unknownPlans,
 	}
@@ -104,6 +106,12 @@ func (m *metrics) withCounts(before *countedLimits, set *limits.Set, extraNames 
 		rule := set.Resolve(name, "")
 		if rule.Limit.Burst() == 0 {
 			next.hidden[name] = before.hiddenRuleIn(set, name)
+		}
+		if with := set.ColocateWith(name); with != "" {
+			next.colocations[name] = with
+		}
+		if longest := set.MaxPause(name); longest > 0 {
+			next.maxPauses[name] = longest
 		}
 		if rule.Identify != "" {
 			m.missingHeaders.WithLabelValues(name)

@@ -16,7 +16,8 @@ import (
 )
 
 // A multi-limit check (see Check.Joint) takes from several limits. Either all of them allow it, or nothing is taken
-// from any. Each limit has its own bucket, and the buckets may be on different nodes.
+// from any. Each limit has its own bucket. If they are colocated, their owner decides in one step: see colocated.go. This
+// file is for buckets that may be on different nodes.
 //
 //	peek at all buckets ─> take from all at once ─> all allow ─> allowed
 //	  ^                      └─ one denies ─> nothing was taken ─> denied
@@ -78,8 +79,8 @@ type part struct {
 
 // A multiCall is the state of a call of Node.Check that has at least one multi-limit check. It is pooled.
 type multiCall struct {
+	call
 	node      *Node
-	limits    *countedLimits
 	checks    []Check // a copy of the caller's checks, since lease ids and peek results are written into them
 	answers   []Answer
 	positions []int // 0, 1, 2 and so on, one for each check; multiCheck.parts are slices of it
@@ -88,37 +89,36 @@ type multiCall struct {
 	isRetry   bool          // the current attempt is not the first
 	parts     []part        // parallel to checks
 	stages    int           // how many rounds of requests the current attempt may need to take its tokens
+	takes     []bucket.Take // scratch space for the takes of one check that is decided in one step
 	notices   []*notice     // pending quota alerts (such as "80 % used") of the checks whose answers are final
 	// timeoutLeft is what remains of timeout. Only waiting for nodes that do not respond reduces it. If every round
 	// trip did, the last checks of a large call would go to the failure policies, and clients could use that to bypass
 	// limits.
 	timeoutLeft time.Duration
-	timeout     time.Duration // the longest wait for nodes that do not respond
-	// callTimeout is how long the whole call may take from begin, even if all nodes respond. After that its caller no
-	// longer waits for the answer.
-	callTimeout time.Duration
-	begin       time.Time
+	begin       time.Time // callTimeout counts from here
 }
 
 var multiCallPool = sync.Pool{New: func() any { return new(multiCall) }}
 
 // decideMultiCall decides a call that has at least one multi-limit check. By default, all limits of such a check get the
 // same answer: that of the limit that has denied it, or else of the limit that is closest to denying it.
-func (n *Node) decideMultiCall(
-	ctx context.Context, set *countedLimits, timeout, callTimeout time.Duration, checks []Check, answers []Answer,
-) {
+// inOneStep says that each of these checks has all its buckets in one partition.
+func (n *Node) decideMultiCall(ctx context.Context, of call, inOneStep bool, checks []Check, answers []Answer) {
 	c := multiCallPool.Get().(*multiCall)
 	defer c.recycle()
+	c.call = of
 	c.node = n
-	c.limits = set
 	c.answers = answers
-	c.timeout = timeout
-	c.timeoutLeft = timeout
-	c.callTimeout = callTimeout
+	c.timeoutLeft = of.timeout
 	c.begin = time.Now()
-
 	c.split(checks)
-	c.attemptUntilFinal(ctx)
+
+	if inOneStep {
+		c.decideInOneStep(ctx)
+	} else {
+		c.attemptUntilFinal(ctx)
+	}
+
 	for i := range c.all {
 		if j := &c.all[i]; checks[j.parts[0]].Apart {
 			c.finishSeparately(j)
@@ -133,14 +133,11 @@ func (n *Node) decideMultiCall(
 func (c *multiCall) split(checks []Check) {
 	c.checks = append(c.checks, checks...)
 	c.parts = append(c.parts, make([]part, len(checks))...)
-	first := 0
 	for i := range checks {
 		c.positions = append(c.positions, i)
-		isLastPart := !checks[i].Joint || i == len(checks)-1
-		if isLastPart {
-			c.all = append(c.all, multiCheck{parts: c.positions[first : i+1]})
-			first = i + 1
-		}
+	}
+	for begin, end := range multiChecksIn(checks) {
+		c.all = append(c.all, multiCheck{parts: c.positions[begin:end]})
 	}
 	for i := range c.all {
 		j := &c.all[i]
@@ -150,10 +147,14 @@ func (c *multiCall) split(checks []Check) {
 			c.dropUnlessOffered(j, (*limits.Rule).HasPlans, func(check *Check) { check.Plan = "" })
 			c.dropUnlessOffered(j, (*limits.Rule).Anchored, func(check *Check) { check.AnchorDay = 0 })
 		}
+		if last.Pause > 0 {
+			hasMaxPause := func(r *limits.Rule) bool { return c.limits.maxPauses[r.Name] > 0 }
+			c.dropUnlessOffered(j, hasMaxPause, func(check *Check) { check.Pause = 0 })
+		}
 	}
 }
 
-// dropUnlessOffered applies to a multi-limit check that names a plan or a billing day. It clears that option for the
+// dropUnlessOffered applies to a multi-limit check that has a plan, a billing day or a pause. It clears that option for the
 // limits that do not offer it. If none of them does, all keep it, so that it is reported as unknown or invalid.
 func (c *multiCall) dropUnlessOffered(j *multiCheck, offers func(*limits.Rule) bool, drop func(*Check)) {
 	offered := func(part int) bool {
@@ -173,7 +174,7 @@ func (c *multiCall) dropUnlessOffered(j *multiCheck, offers func(*limits.Rule) b
 // recycle returns c to the pool. It first clears the references that would keep the call's data in memory.
 func (c *multiCall) recycle() {
 	clear(c.checks)
-	*c = multiCall{checks: c.checks[:0], positions: c.positions[:0], all: c.all[:0], pending: c.pending[:0], parts: c.parts[:0]}
+	*c = multiCall{checks: c.checks[:0], positions: c.positions[:0], all: c.all[:0], pending: c.pending[:0], parts: c.parts[:0], takes: c.takes}
 	multiCallPool.Put(c)
 }
 
@@ -282,9 +283,12 @@ func (c *multiCall) routePeek(b *batch, i int) {
 	check.held = false
 
 	cost, charge := check.Cost, check.Charge
+	pause := check.Pause
 	check.Cost, check.Charge = 0, false
+	check.Pause = 0
 	c.node.resolveAndRoute(b, i)
 	check.Cost, check.Charge = cost, charge
+	check.Pause = pause
 
 	if a.Err == nil {
 		_, a.Err = leaseFor(check, b.rules[i]) // find an invalid cost before any other limit of the check takes tokens
@@ -577,7 +581,9 @@ func (c *multiCall) takeAtOnce(ctx context.Context, b *batch) {
 // assignStages orders the limits of the pending checks into stages, after the peeks. A stage is one round of parallel
 // requests that take tokens. Usually all limits get the same stage.
 func (c *multiCall) assignStages(peeked peekScope) {
-	c.assignLeaseIDs()
+	for _, j := range c.pending {
+		c.assignLeaseID(j)
+	}
 	var stages map[string]int
 	if peeked == peekAll {
 		stages = c.stagesByLimit()
@@ -609,27 +615,25 @@ func (c *multiCall) assignStages(peeked peekScope) {
 	c.stages = last + 2
 }
 
-// assignLeaseIDs gives all concurrency limits of a multi-limit check the same lease id, so that one lease releases all
+// assignLeaseID gives all concurrency limits of a multi-limit check the same lease id, so that one lease releases all
 // their slots. It rejects a check whose lease would be too long.
-func (c *multiCall) assignLeaseIDs() {
-	for _, j := range c.pending {
-		var id bucket.LeaseID
-		size := 0
-		for _, i := range j.parts {
-			check, a := &c.checks[i], &c.answers[i]
-			acquiresSlot := a.Kind.row().Leases && check.Op() == bucket.OpTake && check.Cost == 1
-			if !acquiresSlot {
-				continue
-			}
-			if size == 0 {
-				id = newLeaseID()
-			}
-			check.lease = id
-			size += len(limitName(check)) + len(a.Key)
-			if size > maxLeaseNames {
-				a.Err = errLongLease
-				j.rejected = true
-			}
+func (c *multiCall) assignLeaseID(j *multiCheck) {
+	var id bucket.LeaseID
+	size := 0
+	for _, i := range j.parts {
+		check, a := &c.checks[i], &c.answers[i]
+		acquiresSlot := a.Kind.row().Leases && check.Op() == bucket.OpTake && check.Cost == 1
+		if !acquiresSlot {
+			continue
+		}
+		if size == 0 {
+			id = newLeaseID()
+		}
+		check.lease = id
+		size += len(limitName(check)) + len(a.Key)
+		if size > maxLeaseNames {
+			a.Err = errLongLease
+			j.rejected = true
 		}
 	}
 }
@@ -830,7 +834,7 @@ func (c *multiCall) recordResult(j *multiCheck, i int) {
 		// A denied dry run does not stop the check's other limits, since their answers must report remaining tokens too.
 	case !a.Allowed:
 		j.rejected = true
-	case op.Consumes() && bucketCounted:
+	case op.Consumes() && bucketCounted && !a.withheld:
 		c.parts[i].taken = true
 	}
 }
@@ -851,6 +855,7 @@ func (c *multiCall) rollBackOrConfirm(ctx context.Context) {
 			case j.rejected:
 				followUp.Cost = -followUp.Cost
 				followUp.Period = a.Period
+				followUp.MaxWait = 0
 				if a.Degraded {
 					purpose = a.undoPurpose
 				}
@@ -1017,7 +1022,7 @@ func rankOf(a *Answer) rank {
 }
 
 // Verdict combines the answers to the Itemized parts of a multi-limit check. It returns the answer of the limit that
-// has denied, or else of the one that is closest to denying, with the lease, period, ban and lockout of all parts.
+// has denied, or else of the one that is closest to denying, with the lease, period, wait, ban and lock of all parts.
 func Verdict(parts []Answer) Answer {
 	answer := parts[max(slices.IndexFunc(parts, func(a Answer) bool { return a.decisive }), 0)]
 	answer.decisive = false
@@ -1025,7 +1030,13 @@ func Verdict(parts []Answer) Answer {
 		answer.Period = max(answer.Period, parts[i].Period) // the latest period, so that one refund with it is valid for all quotas
 		answer.Lease = cmp.Or(answer.Lease, parts[i].Lease)
 		answer.BannedFor = cmp.Or(answer.BannedFor, parts[i].BannedFor)
-		answer.LockedFor = max(answer.LockedFor, parts[i].LockedFor)
+		answer.CanPause = answer.CanPause || parts[i].CanPause
+		if parts[i].LockedFor > answer.LockedFor {
+			answer.LockedFor, answer.Paused = parts[i].LockedFor, parts[i].Paused
+		}
+		if answer.Allowed {
+			answer.Wait = max(answer.Wait, parts[i].Wait)
+		}
 	}
 	return answer
 }
@@ -1037,7 +1048,8 @@ func Verdict(parts []Answer) Answer {
 // It works like the rollback of a denied multi-limit check, so each limit gets back only what was taken from it, and
 // the metrics count no check.
 func (n *Node) Refund(ctx context.Context, checks []Check, answers []Answer) {
-	c := &multiCall{node: n, limits: n.limits.Load(), answers: answers, timeoutLeft: n.config.Budget, callTimeout: math.MaxInt64, begin: time.Now()}
+	of := call{limits: n.limits.Load(), callTimeout: math.MaxInt64}
+	c := &multiCall{call: of, node: n, answers: answers, timeoutLeft: n.config.Budget, begin: time.Now()}
 	c.split(checks)
 	c.recordResults(c.positions)
 	for i := range answers {

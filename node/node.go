@@ -41,6 +41,8 @@
 //	dedup.go           deduplication of resent operations
 //	owed.go            late delivery of operations that were answered without their owner ("owed" operations)
 //	multilimit.go      checks of several limits that are allowed together or not at all
+//	colocated.go       such checks that one owner decides in one step
+//	pause.go           pausing a key
 //	lease.go           releasing and renewing the slots of concurrency limits
 //	thresholds.go      events for keys that reach a threshold of their quota
 //	metrics.go         Prometheus metrics
@@ -274,6 +276,10 @@ type countedLimits struct {
 	// hidden has, for each limit that was changed to deny or allow everything, its last rule that used buckets. Those
 	// buckets still exist, and refunds and charges for earlier requests must reach them: see useHiddenRule.
 	hidden map[string]*limits.Rule
+	// colocations and maxPauses have the fields colocate_with and max_pause by limit name. They are usually empty, which
+	// makes a lookup cheap.
+	colocations map[string]string
+	maxPauses   map[string]time.Duration
 
 	undefined    *topKeyTracker // the undefined limit names that checks use most; shared by all snapshots
 	unknownPlans *prometheus.CounterVec
@@ -337,7 +343,7 @@ func (sharedStoreOwners) Changed() <-chan struct{}    { return nil }
 type Observer interface {
 	// Answered receives checks with their final answers. Each part of a multi-limit check has the answer of its own limit.
 	Answered(checks []Check, answers []Answer)
-	// Decided receives the outcome of an operation that has started a lockout of its key, or whose quota reports usage
+	// Decided receives the outcome of an operation that has started a lockout or a pause of its key, or whose quota reports usage
 	// thresholds. That includes operations that reach their owner late, after the client got its answer.
 	Decided(rule *limits.Rule, plan string, t *bucket.Take, o *bucket.Outcome)
 }

@@ -193,7 +193,6 @@ func (n *Node) countSendable(ctx context.Context, g *group) int {
 		return len(g.takes)
 	}
 	peek := group{to: g.to, takes: []bucket.Take{peekOf(g.takes[firstUnsent])}, outs: make([]bucket.Outcome, 1)}
-	peek.takes[0].Lease = bucket.LeaseID{}
 	n.send(ctx, n.config.Budget, &peek)
 	if peek.outs[0].Err != nil && !isMoved(peek.outs[0].Err) {
 		return firstUnsent

@@ -19,7 +19,9 @@ func (n *Node) Take(ctx context.Context, takes []bucket.Take, outs []bucket.Outc
 	set := n.limits.Load()
 	for i := range takes {
 		t := &takes[i]
-		t.Partition = ring.Partition(t.Name, t.Key)
+		if !t.Colocated {
+			t.Partition = ring.Partition(t.Name, t.Key)
+		}
 		applyOwnRule(set.Set, t)
 	}
 	for len(takes) > 0 {

@@ -162,6 +162,11 @@ func newReplicaQuery(g *group) *replicaQuery {
 			continue
 		}
 		q.dryRun = advisoryOf(*t, cost)
+		if g.batch.checks[at].inOneStep {
+			// No failure policy can place a start among the owner's reservations for several limits. So the replica denies
+			// while there are any, and the caller tries again.
+			q.dryRun.MaxWait = 0
+		}
 		q.sent = t.Op().Consumes() && (t.Repeat || errors.Is(err, ErrLate))
 	}
 	skipsOwner := g.tried && g.outs[0].Err == errBreakerOpen

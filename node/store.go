@@ -8,7 +8,8 @@ import (
 )
 
 // A Store keeps buckets and applies takes to them: outs[i] is the outcome of takes[i]. A take is one operation on a
-// bucket. It carries the parameters of its limit, so the store needs no list of limits.
+// bucket. It carries the parameters of its limit, so the store needs no list of limits. The store of a node with
+// Config.Holders must apply linked takes together: see bucket.Take.Linked.
 type Store interface {
 	Take(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome)
 }
@@ -22,16 +23,23 @@ func (m memoryStore) Take(_ context.Context, takes []bucket.Take, outs []bucket.
 	// A partition may become available while this loop runs. Once the store has refused one operation for a partition,
 	// the later ones in this call get the same error, so that a bucket's operations are never applied out of order.
 	var refused []int
-	for i := range takes {
-		if i%bucket.PrefetchSize == 0 {
+	prefetched := 0
+	for i, end := 0, 0; i < len(takes); i = end {
+		end += bucket.LinkedPrefix(takes[i:])
+		if i >= prefetched {
 			m.buckets.Prefetch(takes[i:])
+			prefetched = i + bucket.PrefetchSize
 		}
 		at := slices.IndexFunc(refused, func(j int) bool { return takes[j].Partition == takes[i].Partition })
-		if at >= 0 {
-			outs[i] = outs[refused[at]]
+		switch {
+		case at >= 0:
+			setErr(outs[i:end], outs[refused[at]].Err)
 			continue
+		case end-i == 1:
+			outs[i] = m.buckets.Take(&takes[i])
+		default:
+			m.buckets.TakeAll(takes[i:end], outs[i:end])
 		}
-		outs[i] = m.buckets.Take(&takes[i])
 		if outs[i].Err != nil && outs[i].Err != bucket.ErrFull {
 			refused = append(refused, i)
 		}

@@ -83,7 +83,7 @@ func noticeOf(rule *limits.Rule, plan string, t *bucket.Take, o *bucket.Outcome,
 func newNotice(rule *limits.Rule, plan string, t *bucket.Take, begin time.Time) *notice {
 	peek := bucket.Take{
 		Partition: t.Partition, Name: t.Name, Limit: t.Limit, Version: t.Version, Since: t.Since, Own: t.Own, Planned: t.Planned,
-		AnchorDay: t.AnchorDay, Tier: t.Tier, Notices: true,
+		AnchorDay: t.AnchorDay, Tier: t.Tier, Notices: true, Colocated: t.Colocated,
 	}
 	// The result may be queued for a minute. Clone the strings, since they may point into a large request and keep it in
 	// memory.
@@ -93,7 +93,8 @@ func newNotice(rule *limits.Rule, plan string, t *bucket.Take, begin time.Time) 
 
 // changesLevel reports whether a take can raise the usage of its key to a threshold, or lower it below one.
 func changesLevel(t *bucket.Take) bool {
-	return t.Notices && t.Op() != bucket.OpPeek && !t.Tier.Unlimited
+	changesUsage := t.Op() != bucket.OpPeek && t.Op() != bucket.OpPause
+	return t.Notices && changesUsage && !t.Tier.Unlimited
 }
 
 // queueThresholdPeeks queues a background peek for each undecided take that its owner may have applied, to find out

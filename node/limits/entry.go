@@ -292,7 +292,7 @@ func (e *Entry) validateScope() error {
 	x := e.Extras.Terms()
 	hasLayerFields := x.Boosts != "" || x.Grant != 0 || x.KeptUntil != 0
 	hasOverrideFields := x.Plan+x.Expires+x.Then != "" || x.Inherits
-	hasLimitFields := x.Plans+x.PlanFrom+x.KeepUsage+x.MaxWait+x.Lockout+x.NotifyAt != ""
+	hasLimitFields := x.Plans+x.PlanFrom+x.KeepUsage+x.MaxWait+x.Lockout+x.NotifyAt+x.MaxPause+x.ColocateWith != ""
 	switch {
 	case x.Layer == "" && hasLayerFields:
 		return errors.New("an edit mixes the fields of layers and overrides")

@@ -1,6 +1,7 @@
 package limits
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -40,6 +41,10 @@ type ExtraTerms struct {
 	Grant     int64  `json:"grant,omitempty"`      // tokens that a grant adds to the quota
 	Boosts    string `json:"boosts,omitempty"`     // temporary overrides as a JSON list of Terms; see also Terms.Resumed
 	KeptUntil int64  `json:"kept_until,omitempty"` // Unix seconds at which nodes may discard the entry; 0 for never
+
+	// Further fields of limits.
+	MaxPause     string `json:"max_pause,omitempty"`
+	ColocateWith string `json:"colocate_with,omitempty"` // the name of another limit
 }
 
 // Extras holds ExtraTerms in a single pointer, so that overrides without any, of which there may be a million, stay
@@ -50,12 +55,14 @@ type Extras struct{ handle unique.Handle[parsedExtras] }
 // since Entry.validate or the file parser has already rejected invalid text. The original text is kept too, because
 // nodes hash it and must pass it on unchanged.
 type parsedExtras struct {
-	plans     *parsed[map[string]Spec]
-	keepUsage *parsed[time.Duration]
-	maxWait   *parsed[time.Duration]
-	lockout   *parsed[time.Duration]
-	notifyAt  *parsed[[]int]
-	then      *parsed[Terms]
+	plans        *parsed[map[string]Spec]
+	keepUsage    *parsed[time.Duration]
+	maxWait      *parsed[time.Duration]
+	lockout      *parsed[time.Duration]
+	maxPause     *parsed[time.Duration]
+	colocateWith *parsed[string]
+	notifyAt     *parsed[[]int]
+	then         *parsed[Terms]
 
 	// Expiry times differ from key to key, so they are stored inline instead of in a shared value.
 	expires      string
@@ -73,7 +80,8 @@ type parsedExtras struct {
 	boosts string
 }
 
-// validateValues validates plan_from, plan, anchor_day, `expires` and `then`, none of which depends on other fields.
+// validateValues validates plan_from, plan, anchor_day, `expires`, `then`, max_pause and colocate_with, each
+// without regard to other fields.
 func (x *parsedExtras) validateValues() error {
 	switch {
 	case x.planFrom != "" && input.HeaderName(x.planFrom) != nil:
@@ -86,7 +94,7 @@ func (x *parsedExtras) validateValues() error {
 		_, err := ParseExpires(x.expires)
 		return err
 	}
-	return x.then.Err()
+	return cmp.Or(x.then.Err(), x.maxPause.Err(), x.colocateWith.Err())
 }
 
 // extrasOf parses and interns x. All Extras are created here, whether they come from a file, a command, another node
@@ -96,21 +104,23 @@ func extrasOf(x ExtraTerms) Extras {
 		return Extras{}
 	}
 	p := parsedExtras{
-		plans:     parsePlansOnce(x.Plans),
-		keepUsage: parseOnce("keep_usage", x.KeepUsage, parseKeep),
-		maxWait:   parseOnce("max_wait", x.MaxWait, parseMaxWait),
-		lockout:   parseOnce("lockout", x.Lockout, parseLockout),
-		notifyAt:  parseOnce("notify_at", x.NotifyAt, parseNotifyAt),
-		then:      parseOnce("then", x.Then, readThen),
-		expires:   x.Expires,
-		inherits:  x.Inherits,
-		planFrom:  x.PlanFrom,
-		plan:      x.Plan,
-		layer:     x.Layer,
-		anchorDay: x.AnchorDay,
-		grant:     x.Grant,
-		keptUntil: x.KeptUntil,
-		boosts:    x.Boosts,
+		plans:        parsePlansOnce(x.Plans),
+		keepUsage:    parseOnce("keep_usage", x.KeepUsage, parseKeep),
+		maxWait:      parseOnce("max_wait", x.MaxWait, parseMaxWait),
+		lockout:      parseOnce("lockout", x.Lockout, parseLockout),
+		maxPause:     parseOnce("max_pause", x.MaxPause, parseMaxPause),
+		colocateWith: parseOnce("colocate_with", x.ColocateWith, parseColocateWith),
+		notifyAt:     parseOnce("notify_at", x.NotifyAt, parseNotifyAt),
+		then:         parseOnce("then", x.Then, readThen),
+		expires:      x.Expires,
+		inherits:     x.Inherits,
+		planFrom:     x.PlanFrom,
+		plan:         x.Plan,
+		layer:        x.Layer,
+		anchorDay:    x.AnchorDay,
+		grant:        x.Grant,
+		keptUntil:    x.KeptUntil,
+		boosts:       x.Boosts,
 	}
 	if x.Expires != "" {
 		at, err := ParseExpires(x.Expires)
@@ -135,21 +145,23 @@ func (e Extras) Terms() ExtraTerms {
 	}
 	p := e.handle.Value()
 	return ExtraTerms{
-		Plans:     p.plans.Text(),
-		PlanFrom:  p.planFrom,
-		KeepUsage: p.keepUsage.Text(),
-		MaxWait:   p.maxWait.Text(),
-		Lockout:   p.lockout.Text(),
-		NotifyAt:  p.notifyAt.Text(),
-		AnchorDay: p.anchorDay,
-		Plan:      p.plan,
-		Expires:   p.expires,
-		Then:      p.then.Text(),
-		Inherits:  p.inherits,
-		Layer:     p.layer,
-		Grant:     p.grant,
-		Boosts:    p.boosts,
-		KeptUntil: p.keptUntil,
+		Plans:        p.plans.Text(),
+		PlanFrom:     p.planFrom,
+		KeepUsage:    p.keepUsage.Text(),
+		MaxWait:      p.maxWait.Text(),
+		Lockout:      p.lockout.Text(),
+		NotifyAt:     p.notifyAt.Text(),
+		AnchorDay:    p.anchorDay,
+		Plan:         p.plan,
+		Expires:      p.expires,
+		Then:         p.then.Text(),
+		Inherits:     p.inherits,
+		Layer:        p.layer,
+		Grant:        p.grant,
+		Boosts:       p.boosts,
+		KeptUntil:    p.keptUntil,
+		MaxPause:     p.maxPause.Text(),
+		ColocateWith: p.colocateWith.Text(),
 	}
 }
 
@@ -245,6 +257,12 @@ func (e Extras) describe() (parts []string) {
 	}
 	if x.Lockout != "" {
 		parts = append(parts, "lockout "+x.Lockout)
+	}
+	if x.MaxPause != "" {
+		parts = append(parts, "max_pause "+x.MaxPause)
+	}
+	if x.ColocateWith != "" {
+		parts = append(parts, "colocate_with "+x.ColocateWith)
 	}
 	if x.Expires != "" {
 		parts = append(parts, "expires "+x.Expires)

@@ -166,6 +166,18 @@ var fieldTable = [...]Field{
 		noun:  "a duration", Allowed: lockoutAllowed, canonical: canonicalOf(parseLockout, longDuration), extra: storeLockout,
 	},
 	{
+		Name: "max_pause", Scope: InLimit,
+		Of:    func(s *Spec) Value { return Value{Text: &s.MaxPause} },
+		Usage: "longest `duration` for which a trusted caller may pause a key, as after a vendor's 429, such as 10m",
+		noun:  "a duration", Allowed: maxPauseAllowed, canonical: canonicalOf(parseMaxPause, shortDuration), extra: storeMaxPause,
+	},
+	{
+		Name: "colocate_with", Scope: InLimit,
+		Of:    func(s *Spec) Value { return Value{Text: &s.ColocateWith} },
+		Usage: "`name` of a limit whose owner for a key also owns its bucket of this one, so that both are checked in one step",
+		noun:  "a name", Allowed: colocateAllowed, extra: storeColocateWith,
+	},
+	{
 		Name: "plans", Scope: InLimit,
 		Of:      func(s *Spec) Value { return Value{Text: &s.Plans, JSON: true} },
 		Usage:   "all plans as a JSON `object`, such as {\"pro\":{\"quota\":\"100k/month\"}}",
@@ -279,6 +291,16 @@ func storeLockout(s *Spec, x *ExtraTerms, parent *Terms) error {
 	if err == nil && !parent.canHave(bucket.Options{Lockout: d}) {
 		return fmt.Errorf("only applies to tokens that a key can use up, and the limit %s: "+
 			"expected a rate, a quota or a window, or no lockout", parent.describeKind())
+	}
+	return err
+}
+
+func storeMaxPause(s *Spec, x *ExtraTerms, parent *Terms) error {
+	d, err := parseMaxPause(*s.MaxPause)
+	x.MaxPause = shortDuration(d)
+	if err == nil && !parent.canHave(bucket.Options{Lockout: d}) { // a pause is a lock, as a lockout is
+		return fmt.Errorf("only applies to tokens that a key can use up, and the limit %s: "+
+			"expected a rate, a quota or a window, or no max_pause", parent.describeKind())
 	}
 	return err
 }

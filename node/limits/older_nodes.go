@@ -100,11 +100,13 @@ func (l *limit) overridesNeed(parent *Terms, editsOnly bool) int {
 
 // needs returns the protocol version that a node must support to store and forward an edit with these terms.
 func (t *Terms) needs() int {
-	switch {
-	case t.layer() != "":
+	switch x := t.Extras.fields(); {
+	case x.layer != "":
 		return protocol.Layers
-	case t.Extras.Terms().NotifyAt != "":
-		return protocol.Thresholds
+	case x.maxPause != nil:
+		return max(protocol.Pauses, t.ownerNeeds())
+	case x.notifyAt != nil:
+		return max(protocol.Thresholds, t.ownerNeeds())
 	}
 	return t.ownerNeeds()
 }
@@ -124,6 +126,9 @@ func (t *Terms) ownerNeeds() int {
 	}
 	if t.Extras != (Extras{}) {
 		version = max(version, protocol.LimitOptions)
+	}
+	if t.Extras.fields().colocateWith != nil {
+		version = max(version, protocol.Colocation)
 	}
 	return version
 }

@@ -23,6 +23,9 @@ type Spec struct {
 	MaxWait   *string
 	Lockout   *string
 
+	MaxPause     *string
+	ColocateWith *string // the name of another limit
+
 	Plans     *string // a JSON object; see ParsePlans
 	PlanFrom  *string
 	KeepUsage *string
@@ -467,6 +470,7 @@ func (t *Terms) fields() Spec {
 	for to, text := range map[**string]string{
 		&s.Timezone: t.Timezone, &s.Hold: t.Hold, &s.OnFailure: t.OnFailure, &s.MaxWait: x.MaxWait, &s.Lockout: x.Lockout,
 		&s.Plans: x.Plans, &s.KeepUsage: x.KeepUsage, &s.NotifyAt: x.NotifyAt, &s.Expires: x.Expires, &s.Then: x.Then,
+		&s.MaxPause: x.MaxPause, &s.ColocateWith: x.ColocateWith,
 	} {
 		if text != "" {
 			*to = &text

@@ -373,8 +373,9 @@ func canonicalWindow(s string) (string, error) {
 
 // These texts describe the valid values of max_wait and lockout at the end of error messages.
 const (
-	maxWaitAllowed = "expected a duration such as 5s, from 1ms to 24h"
-	lockoutAllowed = "expected a duration such as 15m, from 1ms to 36500d"
+	maxWaitAllowed  = "expected a duration such as 5s, from 1ms to 24h"
+	lockoutAllowed  = "expected a duration such as 15m, from 1ms to 36500d"
+	maxPauseAllowed = "expected a duration such as 10m, from 1ms to 24h"
 )
 
 // parseHold parses the field `hold` of a concurrency limit, the time after which an unreleased slot expires, such as
@@ -427,6 +428,10 @@ func parseMaxWait(s string) (time.Duration, error) {
 
 func parseLockout(s string) (time.Duration, error) {
 	return parseOption(s, math.MaxInt64, lockoutAllowed)
+}
+
+func parseMaxPause(s string) (time.Duration, error) {
+	return parseOption(s, bucket.LongestWait, maxPauseAllowed)
 }
 
 func parseKeep(s string) (time.Duration, error) {

@@ -143,7 +143,7 @@ func requestOf(m *tokenringv1.CheckRequest) request.Request {
 	r := request.Request{
 		Limit: m.GetLimit(), Key: m.Key, Cost: m.Cost, Charge: m.GetCharge(), Burst: m.Burst, Concurrent: m.Concurrent,
 		Limits: m.Limits, Keys: m.Keys, Period: m.GetPeriod(), Plan: m.GetPlan(), AnchorDay: m.AnchorDay, Costs: m.Costs,
-		MaxWaitMS: &m.MaxWaitMs, DryRun: m.GetDryRun(), Window: given(&m.Window),
+		MaxWaitMS: &m.MaxWaitMs, PauseMS: m.PauseMs, DryRun: m.GetDryRun(), Window: given(&m.Window),
 	}
 	r.Rate = given(&m.Rate)
 	r.Quota = given(&m.Quota)
@@ -190,7 +190,11 @@ func fill(m *tokenringv1.CheckResponse, a *node.Answer) {
 	m.ResetAfterMs = request.InUnits(f.ResetAfter, time.Millisecond)
 	m.FillTimeMs = request.InUnits(a.FillTime, time.Millisecond)
 	m.WaitMs = request.InUnits(a.Wait, time.Millisecond)
-	m.Locked, m.HasLockout = a.LockedFor > 0, a.HasLockout
+	m.Locked, m.HasLockout = a.LockedFor > 0 && !a.Paused, a.HasLockout
+	m.CanPause = a.CanPause
+	if a.Paused {
+		m.PausedForMs = request.InUnits(a.LockedFor, time.Millisecond)
+	}
 	m.Degraded = a.Degraded
 	m.ShadowDenied = a.ShadowDenied
 	m.Shadow = a.Shadow

@@ -17,7 +17,7 @@ import (
 var inlineFields = slices.Collect(limits.Fields(limits.InCheck))
 
 var (
-	commonFields  = "expected limit, key, cost, charge, period, plan, anchor_day, max_wait_ms, dry_run, " + strings.Join(limits.FieldNames(limits.InCheck), ", ")
+	commonFields  = "expected limit, key, cost, charge, period, plan, anchor_day, max_wait_ms, pause_ms, dry_run, " + strings.Join(limits.FieldNames(limits.InCheck), ", ")
 	paramsAllowed = commonFields + ", limits or costs"
 	fieldsAllowed = commonFields + ", limits, keys or costs"
 )
@@ -35,6 +35,7 @@ const (
 	planBit
 	anchorDayBit
 	maxWaitBit
+	pauseBit
 	dryRunBit
 	firstInlineBit // followed by one for each further entry of inlineFields
 )
@@ -47,6 +48,7 @@ type fields struct {
 	cost      int64
 	anchorDay int64
 	maxWaitMS int64
+	pauseMS   int64
 	seen      uint32  // a bit for each field that was given
 	unnamed   bool    // the field limit was given, but is empty
 	inline    *inline // nil until the first inline limit, and then reused
@@ -111,6 +113,9 @@ func (f *fields) field(name []byte) (bit int, at place) {
 	case "max_wait_ms":
 		f.MaxWaitMS = &f.maxWaitMS
 		return maxWaitBit, place{number: f.MaxWaitMS}
+	case "pause_ms":
+		f.PauseMS = &f.pauseMS
+		return pauseBit, place{number: f.PauseMS}
 	case "dry_run":
 		return dryRunBit, place{truth: &f.DryRun}
 	case "charge":
@@ -193,6 +198,8 @@ func (f *fields) leaveOut(bit int) {
 		f.AnchorDay = nil
 	case bit == maxWaitBit:
 		f.MaxWaitMS = nil
+	case bit == pauseBit:
+		f.PauseMS = nil
 	case bit >= firstInlineBit:
 		inlineFields[bit-firstInlineBit].Of(&f.inline.spec).Clear()
 		f.SetAmount(&f.inline.spec.Amount)

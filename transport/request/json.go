@@ -48,7 +48,9 @@ func AppendAnswer(b []byte, a *node.Answer, f Figures) []byte {
 	if a.Wait > 0 {
 		b = strconv.AppendInt(append(b, `,"wait_ms":`...), InUnits(a.Wait, time.Millisecond), 10)
 	}
-	if a.LockedFor > 0 {
+	if a.Paused {
+		b = strconv.AppendInt(append(b, `,"paused_for_ms":`...), InUnits(a.LockedFor, time.Millisecond), 10)
+	} else if a.LockedFor > 0 {
 		b = append(b, `,"locked":true`...)
 	}
 	if a.BannedFor != 0 {

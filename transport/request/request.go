@@ -50,7 +50,8 @@ type Request struct {
 	Charge bool   // the tokens were already spent
 	Period string // of a refund, from an earlier response; "" for the current one
 
-	MaxWaitMS *int64 // how long the client would wait for the tokens of a single rate
+	MaxWaitMS *int64 // how long the client would wait for the tokens of a rate, or of colocated rates
+	PauseMS   *int64 // for how long the key is to be paused, in place of a cost
 
 	// For all limits of the check.
 	DryRun    bool   // nothing is taken
@@ -140,8 +141,6 @@ func (r *Request) validateLimits() error {
 		return Invalid("limits: has %d names: expected 1 to %d", len(r.Limits), MaxLimits)
 	case slices.Contains(r.Limits, ""):
 		return Invalid("limits: has an empty name: expected %s for the default limit", limits.DefaultName)
-	case len(r.Limits) > 1 && r.maxWait() > 0:
-		return Invalid("max_wait_ms: excludes several limits, since waiting for the slowest would bunch up the others: expected one limit")
 	case r.Keys != nil && r.Key != nil:
 		return Invalid("key and keys exclude each other: expected one key for all limits or a key for each")
 	case r.Keys != nil && len(r.Keys) != len(r.Limits):
@@ -201,6 +200,9 @@ func (r *Request) fill(c *node.Check, client identity.Client) error {
 	if r.Cost != nil {
 		c.Cost = *r.Cost
 	}
+	if r.PauseMS != nil {
+		c.Cost, c.Pause = 0, duration(r.PauseMS)
+	}
 	if r.Period != "" {
 		var ok bool
 		if c.Period, ok = bucket.ParsePeriodID(r.Period); !ok {
@@ -214,6 +216,9 @@ func (r *Request) fill(c *node.Check, client identity.Client) error {
 		c.Cost, c.DryCost = 0, c.Cost
 	}
 	use := Use{Op: c.Op(), Key: r.Key != nil, Inline: r.inline(), Plan: r.Plan != "", AnchorDay: r.AnchorDay != nil}
+	if r.PauseMS != nil {
+		use.Op = bucket.OpPause // even a pause of 0 ms, which only peeks
+	}
 	if err := Permit(client, use); err != nil {
 		return err
 	}
@@ -314,6 +319,8 @@ func Permit(client identity.Client, u Use) error {
 		return Untrusted(client, "a plan")
 	case u.AnchorDay:
 		return Untrusted(client, "an anchor_day")
+	case u.Op == bucket.OpPause:
+		return Untrusted(client, "pause_ms")
 	case u.Op.Needs() == bucket.TrustedCaller:
 		return Untrusted(client, "a negative cost")
 	}

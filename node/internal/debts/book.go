@@ -51,10 +51,11 @@ type amount struct {
 // debtBytes is about the size of an entry of Book.owed without its key.
 const debtBytes = 512
 
-// An owedID names what is owed to a bucket: all tokens of the same worth together, one lease, or one operation
-// in doubt.
+// An owedID names what is owed to a bucket: all tokens of the same worth together, one lease, its pause, or one
+// operation in doubt.
 type owedID struct {
 	name, key string
+	pause     bool
 	lease     bucket.LeaseID
 	period    bucket.PeriodID
 	op        bucket.OpID
@@ -68,7 +69,8 @@ func (b *Book) Owe(t bucket.Take) { b.OweAs(t, false) }
 // OweAs is Owe for an operation that a store may have refused to write.
 func (b *Book) OweAs(t bucket.Take, refused bool) {
 	if t.Op().MayOwe() {
-		t.Charge = !kinds.RowOf(t.Limit).Leases
+		t.Charge = !kinds.RowOf(t.Limit).Leases && t.Pause == 0
+		t.Linked = false
 		t.MaxWait = 0
 		t.Held = false
 		t.Locks = false
@@ -79,7 +81,7 @@ func (b *Book) OweAs(t bucket.Take, refused bool) {
 
 // Add adds a debt to what is owed to its bucket. If there is no room, the debt is dropped.
 func (b *Book) Add(d Debt) {
-	id := owedID{name: d.Name, key: d.Key, lease: d.Lease, period: d.Period, op: d.ID, slot: d.slot()}
+	id := owedID{name: d.Name, key: d.Key, pause: d.Pause > 0, lease: d.Lease, period: d.Period, op: d.ID, slot: d.slot()}
 	if d.Replace && kinds.RowOf(d.Limit).Continuous {
 		id.limit = d.Limit
 	}
@@ -90,7 +92,11 @@ func (b *Book) Add(d Debt) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if before, ok := b.owed[id]; ok && kinds.RowOf(d.Limit).Leases {
+	if before, ok := b.owed[id]; ok && id.pause {
+		if before.pauseEnd().After(d.pauseEnd()) {
+			d = before
+		}
+	} else if ok && kinds.RowOf(d.Limit).Leases {
 		d.Cost = min(d.Cost, before.Cost) // a slot that is to be released is not renewed
 	} else if ok {
 		d.Refused = d.Refused || before.Refused

@@ -41,6 +41,8 @@ func (d *Debt) slot() int64 {
 // paid the debt. An operation in doubt stays as it was sent.
 func (d *Debt) Drain(now time.Time, nodes int) (paid bool) {
 	switch fate := kinds.RowOf(d.Limit).Debt; {
+	case d.Pause > 0:
+		return !now.Before(d.pauseEnd())
 	case d.Repeat || d.Cost <= 0:
 		return false
 	case fate == kinds.Expires && now.Sub(d.OwedAt) >= d.Limit.FillTime():
@@ -54,8 +56,11 @@ func (d *Debt) Drain(now time.Time, nodes int) (paid bool) {
 	return d.Cost == 0
 }
 
+// pauseEnd returns when an owed pause ends.
+func (d *Debt) pauseEnd() time.Time { return d.OwedAt.Add(d.Pause) }
+
 // Billed reports whether a usage report would miss the debt.
-func (d *Debt) Billed() bool { return d.Limit.Billing().Keep > 0 }
+func (d *Debt) Billed() bool { return d.Limit.Billing().Keep > 0 && d.Pause == 0 }
 
 // Parts yields the debt in takes that stay within bucket.MaxCost.
 func (d Debt) Parts(yield func(bucket.Take) bool) {

@@ -14,7 +14,7 @@ import (
 type receipt uint8
 
 const (
-	unseen     receipt = iota // or denied, which changes nothing
+	unseen     receipt = iota // or denied or withheld, which changes nothing
 	applied                   // or about to be, earlier in the same message
 	redeemable                // applied, and see bucket.Outcome.Redeemable
 	declined                  // the sender may have given the operation to another owner
@@ -210,7 +210,7 @@ func (b *receiptBook) begin(stream uint64, takes []bucket.Take) int {
 func (b *receiptBook) finish(takes []bucket.Take, outs []bucket.Outcome, moved func(error) bool) {
 	for i := range takes {
 		t, o := &takes[i], &outs[i]
-		counted := o.Err == nil && (o.Allowed || t.Charge)
+		counted := o.Err == nil && (o.Allowed || t.Charge) && !o.Withheld
 		switch p := b.page(t.ID.Seq); {
 		case t.ID.Seq == 0 || p == nil:
 		case counted && o.Redeemable:

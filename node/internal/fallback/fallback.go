@@ -90,6 +90,8 @@ func (c Case) responder() Responder {
 		return Redis
 	case c.Purpose != Check:
 		return Allow
+	case c.Op == bucket.OpPause: // so that the share, which paces the waiting callers, is paused too
+		return Share
 	case c.Exhausted && c.deniable():
 		return Deny
 	case c.FailedOver && c.Op != bucket.OpTake: // the peek gives the whole verdict on a charge
@@ -122,7 +124,7 @@ func (c Case) debt(by Responder) Debt {
 		return Nothing
 	case c.Purpose == UndoShare && c.Op == bucket.OpRelease: // the owner never had the slot
 		return Nothing
-	case c.Op != bucket.OpTake: // callers do not repeat charges, refunds and releases
+	case c.Op != bucket.OpTake: // callers do not repeat charges, refunds, releases and pauses
 		return Always
 	case by == Deny:
 		return Nothing

@@ -44,6 +44,7 @@ var responders = []row[Responder]{
 	{"undo-policy redis redis-ready !failed-over", Redis},
 	{"settlement|undo-debt|undo-policy", Allow},
 
+	{"pause", Share},
 	{"exhausted take|charge|acquire|dry-run", Deny},
 	{"failed-over !take", Allow},
 
@@ -64,7 +65,7 @@ var debts = []row[Debt]{
 	{"peek|reset|unlock|acquire", Nothing},
 	{"undo-policy", Nothing},
 	{"undo-share release", Nothing},
-	{"charge|refund|renew|release", Always},
+	{"charge|refund|renew|release|pause", Always},
 	{"take by-deny", Nothing},
 	{"take billed|failed-over", IfAllowed},
 	{"take by-share|by-pace", IfShared},

@@ -128,8 +128,8 @@ type CheckRequest struct {
 	// An inline sliding window, in place of rate and burst: at most so many hits in any interval of
 	// a length, such as 5/15m.
 	Window string `protobuf:"bytes,18,opt,name=window,proto3" json:"window,omitempty"`
-	// How long the client would wait for the tokens of a single rate, in milliseconds. The limit's
-	// max_wait caps it. An allowed check then has a wait_ms.
+	// How long the client would wait for the tokens of a rate, or of several colocated rates, in
+	// milliseconds. The max_wait of each limit caps it. An allowed check then has a wait_ms.
 	MaxWaitMs int64 `protobuf:"varint,19,opt,name=max_wait_ms,json=maxWaitMs,proto3" json:"max_wait_ms,omitempty"`
 	// Responds with the verdict, retry_after_ms and wait_ms of this check, and takes nothing.
 	DryRun bool `protobuf:"varint,20,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
@@ -138,7 +138,11 @@ type CheckRequest struct {
 	DryRunCost int64 `protobuf:"varint,21,opt,name=dry_run_cost,json=dryRunCost,proto3" json:"dry_run_cost,omitempty"`
 	// Only in CheckStream: the node drops the check if it reads it later than this, on the clock of
 	// clock_ms. The response then has the error code deadline_exceeded. 0 is no deadline.
-	DeadlineMs    int64 `protobuf:"varint,22,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"`
+	DeadlineMs int64 `protobuf:"varint,22,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"`
+	// Pauses the key for so many milliseconds, at most for the limit's max_pause, and takes nothing.
+	// Of several limits it pauses those with a max_pause. Only trusted callers may send it. Send a
+	// cost of 0: a node that is too old for pauses then takes nothing, and its response lacks can_pause.
+	PauseMs       *int64 `protobuf:"varint,23,opt,name=pause_ms,json=pauseMs,proto3,oneof" json:"pause_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -327,6 +331,13 @@ func (x *CheckRequest) GetDeadlineMs() int64 {
 	return 0
 }
 
+func (x *CheckRequest) GetPauseMs() int64 {
+	if x != nil && x.PauseMs != nil {
+		return *x.PauseMs
+	}
+	return 0
+}
+
 // LeaseRequest names the lease in the answer to a check.
 type LeaseRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -471,7 +482,13 @@ type CheckResponse struct {
 	// The limit is in shadow mode, so its numbers do not belong in headers for the client.
 	Shadow bool `protobuf:"varint,24,opt,name=shadow,proto3" json:"shadow,omitempty"`
 	// The key is banned.
-	Banned        bool `protobuf:"varint,25,opt,name=banned,proto3" json:"banned,omitempty"`
+	Banned bool `protobuf:"varint,25,opt,name=banned,proto3" json:"banned,omitempty"`
+	// Milliseconds until the pause of the key ends, rounded up; 0 if it is not paused.
+	PausedForMs int64 `protobuf:"varint,26,opt,name=paused_for_ms,json=pausedForMs,proto3" json:"paused_for_ms,omitempty"`
+	// The limit has a max_pause, so trusted callers may send pause_ms. Of several limits, one has.
+	CanPause bool `protobuf:"varint,27,opt,name=can_pause,json=canPause,proto3" json:"can_pause,omitempty"`
+	// The limit whose owner for this key also owns this bucket; empty if the limit has no colocate_with.
+	ColocateWith  string `protobuf:"bytes,28,opt,name=colocate_with,json=colocateWith,proto3" json:"colocate_with,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -681,6 +698,27 @@ func (x *CheckResponse) GetBanned() bool {
 	return false
 }
 
+func (x *CheckResponse) GetPausedForMs() int64 {
+	if x != nil {
+		return x.PausedForMs
+	}
+	return 0
+}
+
+func (x *CheckResponse) GetCanPause() bool {
+	if x != nil {
+		return x.CanPause
+	}
+	return false
+}
+
+func (x *CheckResponse) GetColocateWith() string {
+	if x != nil {
+		return x.ColocateWith
+	}
+	return ""
+}
+
 // Error says what is wrong with a check, as over HTTP.
 type Error struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -843,7 +881,7 @@ var File_tokenring_v1_ratelimit_proto protoreflect.FileDescriptor
 
 const file_tokenring_v1_ratelimit_proto_rawDesc = "" +
 	"\n" +
-	"\x1ctokenring/v1/ratelimit.proto\x12\ftokenring.v1\"\xf5\x04\n" +
+	"\x1ctokenring/v1/ratelimit.proto\x12\ftokenring.v1\"\xa2\x05\n" +
 	"\fCheckRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\tR\x05limit\x12\x15\n" +
 	"\x03key\x18\x02 \x01(\tH\x00R\x03key\x88\x01\x01\x12\x17\n" +
@@ -872,15 +910,17 @@ const file_tokenring_v1_ratelimit_proto_rawDesc = "" +
 	"\fdry_run_cost\x18\x15 \x01(\x03R\n" +
 	"dryRunCost\x12\x1f\n" +
 	"\vdeadline_ms\x18\x16 \x01(\x03R\n" +
-	"deadlineMsB\x06\n" +
+	"deadlineMs\x12\x1e\n" +
+	"\bpause_ms\x18\x17 \x01(\x03H\x05R\apauseMs\x88\x01\x01B\x06\n" +
 	"\x04_keyB\a\n" +
 	"\x05_costB\b\n" +
 	"\x06_burstB\r\n" +
 	"\v_concurrentB\r\n" +
-	"\v_anchor_day\"$\n" +
+	"\v_anchor_dayB\v\n" +
+	"\t_pause_ms\"$\n" +
 	"\fLeaseRequest\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\tR\x05lease\"\x0f\n" +
-	"\rLeaseResponse\"\xd3\x05\n" +
+	"\rLeaseResponse\"\xb9\x06\n" +
 	"\rCheckResponse\x12\x18\n" +
 	"\aallowed\x18\x01 \x01(\bR\aallowed\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\tR\x05limit\x12\x10\n" +
@@ -909,7 +949,10 @@ const file_tokenring_v1_ratelimit_proto_rawDesc = "" +
 	"\vhas_lockout\x18\x17 \x01(\bR\n" +
 	"hasLockout\x12\x16\n" +
 	"\x06shadow\x18\x18 \x01(\bR\x06shadow\x12\x16\n" +
-	"\x06banned\x18\x19 \x01(\bR\x06banned\"5\n" +
+	"\x06banned\x18\x19 \x01(\bR\x06banned\x12\"\n" +
+	"\rpaused_for_ms\x18\x1a \x01(\x03R\vpausedForMs\x12\x1b\n" +
+	"\tcan_pause\x18\x1b \x01(\bR\bcanPause\x12#\n" +
+	"\rcolocate_with\x18\x1c \x01(\tR\fcolocateWith\"5\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\"G\n" +

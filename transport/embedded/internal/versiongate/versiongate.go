@@ -28,6 +28,7 @@ var features = map[int]string{
 	protocol.Quotas:       "quotas and concurrent limits",
 	protocol.LimitOptions: "windows, reservations, lockouts, plans, expiry and secret limits",
 	protocol.Layers:       "bans, grants, temporary overrides by command or notify_at",
+	protocol.Colocation:   "colocate_with or max_pause",
 }
 
 // Members is the part of the cluster membership that a Gate uses.

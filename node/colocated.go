@@ -1,0 +1,232 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+	"sync"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/protocol"
+)
+
+// A limit with colocate_with keeps each key's bucket in the partition that the key has under the other limit. The bucket
+// keeps its name, so that overrides, leases, events and reports need no translation, and each take carries its partition.
+//
+// A multi-limit check whose limits are colocated, and which has one key, needs no peeks, stages or refunds. Its takes are
+// linked (bucket.Take.Linked): they travel in one message, are retried together, and the owner applies all or none.
+//
+//	resolve each limit ─> link the takes ─> one owner: bucket.Store.TakeAll ─> answers
+//
+// Only if the owner is late does each limit's failure policy decide by itself. What those have allowed is then rolled
+// back as for any multi-limit check.
+//
+// Buckets that share a partition by chance are not linked. One key in 4093 would otherwise behave differently.
+
+// maxLinked is the most limits that are decided in one step, and the most that the front ends let a check name.
+const maxLinked = 16
+
+// ColocateWith returns the limit whose owner for a key also owns the key's bucket of the given limit, or "".
+func (n *Node) ColocateWith(limit string) string { return n.limits.Load().colocations[limit] }
+
+// placementOf returns the name that, together with a key, gives the partition of a limit's bucket.
+func (l *countedLimits) placementOf(name string) string { return cmp.Or(l.colocations[name], name) }
+
+// siteOf returns the placement name and the key of a check's bucket. Checks with the same site have the same partition.
+// It is zero for inline and undefined limits.
+func (l *countedLimits) siteOf(c *Check) bucketID {
+	name := limitName(c)
+	rule := l.Resolve(name, "")
+	if c.Inline || rule == nil {
+		return bucketID{}
+	}
+	return bucketID{l.placementOf(name), c.bucketKey(rule)}
+}
+
+// commonSite returns the site of all parts of a check. ok is false if they have none in common, or are too many.
+func (l *countedLimits) commonSite(parts []Check) (site bucketID, ok bool) {
+	site = l.siteOf(&parts[0])
+	for i := 1; i < len(parts); i++ {
+		if l.siteOf(&parts[i]) != site {
+			return site, false
+		}
+	}
+	return site, site != bucketID{} && len(parts) <= maxLinked
+}
+
+// notColocated ends the error for several limits that wait, if the cluster could decide in one step.
+var notColocated = fmt.Sprintf("and these are not colocated: expected one key, and up to %d rates of which all but one have "+
+	"colocate_with and name that one", maxLinked)
+
+// oneStepObstacle returns why no check can be decided in one step, as the end of an error message, or "".
+func (n *Node) oneStepObstacle() string {
+	switch {
+	case n.config.Holders == nil:
+		return "which Redis mode does not do: expected one limit"
+	case n.protocol.Load() < protocol.Colocation:
+		return "and some nodes are too old for that: upgrade all nodes first"
+	}
+	return ""
+}
+
+// multiChecksIn yields the start and the end of each run of checks that Check.Joint links, and of each ordinary check.
+func multiChecksIn(checks []Check) iter.Seq2[int, int] {
+	return func(yield func(begin, end int) bool) {
+		begin := 0
+		for i := range checks {
+			if checks[i].Joint && i+1 < len(checks) {
+				continue
+			}
+			if !yield(begin, i+1) {
+				return
+			}
+			begin = i + 1
+		}
+	}
+}
+
+// decideWithMultiLimit decides a call that has at least one multi-limit check: in one step where that is possible, and
+// otherwise in stages.
+func (n *Node) decideWithMultiLimit(ctx context.Context, of call, checks []Check, answers []Answer) {
+	if len(of.limits.colocations) == 0 || n.oneStepObstacle() != "" {
+		n.decideMultiCall(ctx, of, false, checks, answers)
+		return
+	}
+	colocated, spread := 0, 0
+	for begin, end := range multiChecksIn(checks) {
+		if end-begin == 1 {
+			continue
+		}
+		if _, ok := of.limits.commonSite(checks[begin:end]); ok {
+			colocated++
+		} else {
+			spread++
+		}
+	}
+	if colocated > 0 && spread > 0 {
+		n.decideMixedCall(ctx, of, checks, answers)
+		return
+	}
+	n.decideMultiCall(ctx, of, colocated > 0, checks, answers)
+}
+
+// decideMixedCall decides a call in which only some multi-limit checks are colocated. The two halves run at the same time,
+// so that a late owner of one does not use up the timeout of the other.
+func (n *Node) decideMixedCall(ctx context.Context, of call, checks []Check, answers []Answer) {
+	decideHalf := func(positions []int, inOneStep bool) {
+		half, halfAnswers := make([]Check, len(positions)), make([]Answer, len(positions))
+		for j, i := range positions {
+			half[j] = checks[i]
+		}
+		n.decideMultiCall(ctx, of, inOneStep, half, halfAnswers)
+		for j, i := range positions {
+			answers[i] = halfAnswers[j]
+		}
+	}
+	inOneStep, inStages := of.limits.divideMixedCall(checks)
+	var background sync.WaitGroup
+	if len(inOneStep) > 0 {
+		background.Go(func() { decideHalf(inOneStep, true) })
+	}
+	decideHalf(inStages, false)
+	background.Wait()
+}
+
+// divideMixedCall returns the positions of the checks that are decided in one step, and those of the others. Checks of one
+// bucket must stay in their order. So if a site is used by a check that needs stages, all its checks go through the stages.
+// The exception is a check that waits for several limits, which is possible only in one step.
+func (l *countedLimits) divideMixedCall(checks []Check) (inOneStep, inStages []int) {
+	staged := map[bucketID]bool{}
+	for begin, end := range multiChecksIn(checks) {
+		if _, ok := l.commonSite(checks[begin:end]); !ok {
+			for i := begin; i < end; i++ {
+				staged[l.siteOf(&checks[i])] = true
+			}
+		}
+	}
+	for begin, end := range multiChecksIn(checks) {
+		site, ok := l.commonSite(checks[begin:end])
+		waitsJointly := end-begin > 1 && checks[begin].MaxWait > 0
+		half := &inStages
+		if ok && (waitsJointly || !staged[site]) {
+			half = &inOneStep
+		}
+		for i := begin; i < end; i++ {
+			*half = append(*half, i)
+		}
+	}
+	return inOneStep, inStages
+}
+
+// decideInOneStep decides all checks of the call in one batch. The parts of each must have a common site.
+func (c *multiCall) decideInOneStep(ctx context.Context) {
+	b := c.node.newBatch(c.limits, 0, c.checks, c.answers)
+	defer c.node.recycle(b)
+	for _, j := range c.pending {
+		if len(j.parts) == 1 {
+			c.node.resolveAndRoute(b, j.parts[0])
+		} else {
+			c.routeLinked(b, j)
+		}
+	}
+	c.take(ctx, b, c.positions, c.timeoutLeft)
+	c.rollBackOrConfirm(context.WithoutCancel(ctx))
+}
+
+// routeLinked adds the takes of a multi-limit check to a batch, linked and with one route. It does not use the denial cache,
+// since the other limits need the owner's numbers anyway.
+func (c *multiCall) routeLinked(b *batch, j *multiCheck) {
+	c.takes = slices.Grow(c.takes[:0], len(j.parts))[:len(j.parts)]
+	defer clear(c.takes)
+	var space [maxLinked]int
+	withBucket := space[:0] // indexes into j.parts and c.takes
+	isDenied := false       // by a limit that needs no bucket, as for a banned key
+	for k, i := range j.parts {
+		c.checks[i].inOneStep = true
+		if c.node.resolve(b, i, &c.takes[k]) != nil {
+			withBucket = append(withBucket, k)
+		} else if a := &c.answers[i]; a.Err == nil {
+			isDenied = isDenied || deniesWithoutBucket(&c.checks[i], a)
+		}
+	}
+	if len(withBucket) == 0 {
+		return
+	}
+	c.assignLeaseID(j)
+	takesNothing := isDenied || c.hasError(j)
+
+	route := c.node.owners.Route(c.takes[withBucket[0]].Partition)
+	for n, k := range withBucket {
+		i, t := j.parts[k], &c.takes[k]
+		check, a := &c.checks[i], &c.answers[i]
+		t.Lease = check.lease
+		if takesNothing {
+			*t = dryRunOf(*t)
+			a.withheld = true
+		}
+		if t.Op().Restores() {
+			c.node.floods.Forget(t)
+		}
+		t.Shadow = a.Shadow
+		t.Linked = n+1 < len(withBucket)
+		b.add(route, i, t)
+	}
+}
+
+// deniesWithoutBucket reports whether the answer of a limit that needs no bucket stops the other limits of its check.
+func deniesWithoutBucket(c *Check, a *Answer) bool {
+	return c.Op() == bucket.OpTake && !a.Allowed && !a.Shadow
+}
+
+// releaseIfStranded releases the slot that take i of a group may hold although its check was denied. That is possible if
+// its owner had allowed the check and failed, and the retry at the new owner was denied.
+func (n *Node) releaseIfStranded(b *batch, g *group, i int) {
+	t, o := g.takes[i], &g.outs[i]
+	wasResent := b.checks[g.positions[i]].inOneStep && g.resentAfterLoss[i]
+	if wasResent && t.Op() == bucket.OpAcquire && (o.Withheld || !o.Allowed) {
+		t.Cost = -1
+		n.owed.Owe(t)
+	}
+}
