@@ -38,7 +38,7 @@ func (s *Store) takeAdvisory(t *Take) (o Outcome) {
 	if o.Allowed || o.LockedFor > 0 {
 		return o
 	}
-	if unchanged := sh.account.recent.since(hash, now); unchanged > 0 && !inDebt(&cell, dryRun, now) {
+	if unchanged := sh.account.recent.since(hash, t.Name, now); unchanged > 0 && !inDebt(&cell, dryRun, now) {
 		o.Unchanged = unchanged
 	}
 	return o
@@ -59,6 +59,7 @@ func inDebt(cell *algo.Cell, dryRun Take, now calendar.Moment) bool {
 type recentChanges [8]recentChange
 
 type recentChange struct {
+	name string // of the limit, since colocated buckets of one key have the same hash
 	hash uint32 // hash of the bucket's key
 	used bool
 	at   int64 // time of the change, on the monotonic clock
@@ -74,8 +75,9 @@ func (s *shard) recordReplicaChange(i int, now calendar.Moment) {
 		s.account.recent = new(recentChanges)
 	}
 	all, oldest := s.account.recent, 0
+	name := b.Rule.Value().Name
 	for j := range all {
-		if all[j].hash == b.hash {
+		if all[j].hash == b.hash && all[j].name == name {
 			oldest = j
 			break
 		}
@@ -83,16 +85,16 @@ func (s *shard) recordReplicaChange(i int, now calendar.Moment) {
 			oldest = j
 		}
 	}
-	all[oldest] = recentChange{hash: b.hash, used: true, at: now.Mono}
+	all[oldest] = recentChange{name: name, hash: b.hash, used: true, at: now.Mono}
 }
 
-// since returns how long ago the bucket with this hash changed, or 0 if it is not in the list. The list may be nil.
-func (c *recentChanges) since(hash uint32, now calendar.Moment) time.Duration {
+// since returns how long ago a bucket changed, or 0 if it is not in the list. The list may be nil.
+func (c *recentChanges) since(hash uint32, name string, now calendar.Moment) time.Duration {
 	if c == nil {
 		return 0
 	}
 	for _, last := range c {
-		if last.used && last.hash == hash {
+		if last.used && last.hash == hash && last.name == name {
 			return time.Duration(max(now.Mono-last.at, 1))
 		}
 	}

@@ -46,7 +46,7 @@ func (s *Store) mayBorrow() bool {
 
 // reserveForNewKey reserves room for a new key of a limit, and evicts a bucket if necessary. It returns the flags of
 // the new bucket, and how many bytes it has freed.
-func (s *Store) reserveForNewKey(of *class) (flags uint8, freed int64) {
+func (s *Store) reserveForNewKey(of *class, holdsRoom bool) (flags uint8, freed int64) {
 	flags = of.part << partShift
 	pays := false
 	if s.crowded() {
@@ -55,7 +55,7 @@ func (s *Store) reserveForNewKey(of *class) (flags uint8, freed int64) {
 			flags |= flagProbation
 		}
 	}
-	e := s.reserveOrEvict(roleOwner, of)
+	e := s.reserveOrEvict(roleOwner, evictionRequest{class: of, holdsRoom: holdsRoom})
 	if e.sameClass || (pays && s.budget.reached(100)) {
 		flags |= flagDisplacing
 	}
@@ -68,13 +68,13 @@ func (s *Store) reserveForTransfer(r role) {
 	if s.elastic {
 		s.keyCount(r).Add(1)
 	} else {
-		s.reserveOrEvict(r, nil)
+		s.reserveOrEvict(r, evictionRequest{})
 	}
 }
 
 // reserveOrEvict reserves room for one bucket in a shard with role r. At the bound for keys, it evicts a bucket and
-// reuses its room. Of is the limit of the new key, or nil for a bucket from another store.
-func (s *Store) reserveOrEvict(r role, of *class) eviction {
+// reuses its room.
+func (s *Store) reserveOrEvict(r role, req evictionRequest) eviction {
 	places := s.keyCount(r)
 	for {
 		n, bound := places.Load(), s.maxKeys
@@ -87,14 +87,14 @@ func (s *Store) reserveOrEvict(r role, of *class) eviction {
 			}
 			continue
 		}
-		e := s.evict(r, evictionRequest{class: of})
+		e := s.evict(r, req)
 		switch {
 		case e.result == staleVictim:
 			continue
 		case e.result == notEvicted:
 			places.Add(1)
 		case n > bound && (e.repay || !s.elastic):
-			second := s.evict(r, evictionRequest{class: of, noBorrow: true, repayment: s.elastic})
+			second := s.evict(r, evictionRequest{class: req.class, noBorrow: true, repayment: s.elastic})
 			if second.result == evicted {
 				places.Add(-1)
 				s.borrowed.Add(-min(s.borrowed.Load(), 1))

@@ -1,15 +1,19 @@
 package bucket
 
 import (
+	"slices"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket/internal/calendar"
+	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
 // Linked takes are decided in one step, under the lock of their partition and at one moment:
 //
 //	dry run of each ─> all allow ─> apply all, with the longest of their waits
 //	                └> one denies ─> apply only the denied ones, which take nothing but may begin a lockout
+//
+// If one has to wait, the dry runs are repeated with that start, since a bucket may be unable to reserve so far ahead.
 //
 // A new bucket needs room, and eviction cannot run under the lock. So if the takes are allowed and a bucket is missing,
 // the store unlocks, reserves room, and starts again.
@@ -41,7 +45,7 @@ type linkedTake struct {
 // Takes of rates that reserve tokens all get the same Wait, and each bucket is charged as of that start. The wait is at
 // most the shortest of their MaxWait.
 func (s *Store) TakeAll(takes []Take, outs []Outcome) {
-	var space [4]linkedTake
+	var space [16]linkedTake // as many as nodes link
 	all := space[:0]
 	for i := range takes {
 		all = append(all, linkedTake{hash: s.hash(takes[i].Key)})
@@ -78,7 +82,8 @@ func (s *Store) lacksRoom(t *Take, l *linkedTake) bool {
 func (s *Store) reserveMissing(takes []Take, all []linkedTake) bool {
 	for i := range all {
 		if l := &all[i]; s.lacksRoom(&takes[i], l) {
-			l.room, l.hasRoom = s.reserveRoom(&takes[i], l.hash)
+			holdsRoom := slices.ContainsFunc(all, func(other linkedTake) bool { return other.hasRoom })
+			l.room, l.hasRoom = s.reserveRoom(&takes[i], l.hash, holdsRoom)
 			if !l.hasRoom {
 				return false
 			}
@@ -97,20 +102,17 @@ func (s *Store) tryTakeAll(takes []Take, outs []Outcome, all []linkedTake) (done
 		failAll(outs, err)
 		return true
 	}
-	maxWait := sharedMaxWait(takes)
-	allowed := true
-	var start time.Duration
 	for i := range takes {
-		t, l, o := &takes[i], &all[i], &outs[i]
-		l.at = sh.find(l.hash, t.Name, t.Key)
-		if t.canVeto() {
-			l.grown += sh.decideLinked(l.at, t.asDryRun(maxWait), 0, now, o)
-			allowed = allowed && o.Allowed
-			start = max(start, o.Wait)
-		}
+		all[i].at = sh.find(all[i].hash, takes[i].Name, takes[i].Key)
+	}
+	start, allowed := sh.dryRunAll(takes, outs, all, 0, now)
+	if allowed && start > 0 {
+		_, allowed = sh.dryRunAll(takes, outs, all, start, now)
+	} else {
+		start = 0
 	}
 	if !allowed {
-		sh.denyAll(takes, outs, all, maxWait, now)
+		sh.denyAll(takes, outs, all, start, now)
 		return true
 	}
 	for i := range takes {
@@ -120,6 +122,33 @@ func (s *Store) tryTakeAll(takes []Take, outs []Outcome, all []linkedTake) (done
 	}
 	sh.applyAll(takes, outs, all, start, now)
 	return true
+}
+
+// dryRunAll gives each enforced take the outcome of its dry run, in which it waits at least for the time start. It
+// returns the longest wait, and whether all are allowed. The caller holds the lock.
+func (s *shard) dryRunAll(
+	takes []Take, outs []Outcome, all []linkedTake, start time.Duration, now calendar.Moment,
+) (wait time.Duration, allowed bool) {
+	maxWait := sharedMaxWait(takes)
+	allowed = true
+	for i := range takes {
+		t, l, o := &takes[i], &all[i], &outs[i]
+		if !t.canVeto() {
+			continue
+		}
+		l.grown += s.decideLinked(l.at, t.asDryRun(maxWait), start, now, o)
+		if t.Op() == OpAcquire && t.Op().Fits(t.Limit) && l.at >= 0 { // a dry run has no lease, but the acquire may be a repeat
+			switch active, released := s.entries[l.at].HasLease(ledger.LeaseID(t.Lease), now); {
+			case active:
+				o.Allowed, o.RetryAfter = true, 0
+			case released:
+				o.Allowed = false
+			}
+		}
+		allowed = allowed && o.Allowed
+		wait = max(wait, o.Wait)
+	}
+	return wait, allowed
 }
 
 // canVeto reports whether a denial of the take stops the takes that it is linked with. A charge is counted in any case.
@@ -159,6 +188,9 @@ func (t Take) asDryRun(maxWait time.Duration) Take {
 func (s *shard) applyAll(takes []Take, outs []Outcome, all []linkedTake, start time.Duration, now calendar.Moment) {
 	for i := range takes {
 		t, l := &takes[i], &all[i]
+		if l.at < 0 {
+			l.at = s.find(l.hash, t.Name, t.Key) // takes that wrongly name one bucket twice must not insert it twice
+		}
 		if l.at < 0 && l.hasRoom {
 			l.at = len(s.entries)
 			l.grown += s.insertFull(t, l.hash, l.room.flags, now) - l.room.freed
@@ -172,20 +204,23 @@ func (s *shard) applyAll(takes []Take, outs []Outcome, all []linkedTake, start t
 	}
 }
 
-// denyAll completes the outcomes of linked takes of which a dry run has denied at least one. The caller holds the lock.
-func (s *shard) denyAll(takes []Take, outs []Outcome, all []linkedTake, maxWait time.Duration, now calendar.Moment) {
+// denyAll completes the outcomes of linked takes of which a dry run has denied at least one. start is that of the dry
+// runs. The caller holds the lock.
+func (s *shard) denyAll(takes []Take, outs []Outcome, all []linkedTake, start time.Duration, now calendar.Moment) {
+	maxWait := sharedMaxWait(takes)
 	for i := range takes {
-		t, l, o := takes[i], &all[i], &outs[i]
-		if t.canVeto() && !o.Allowed {
+		switch t, l, o := takes[i], &all[i], &outs[i]; {
+		case !t.canVeto():
+			l.grown += s.decideLinked(l.at, t.asDryRun(t.MaxWait), 0, now, o)
+			o.Withheld, o.Wait = true, 0
+		case o.Allowed:
+			o.Withheld, o.Wait = true, 0
+		case start > 0: // it has the tokens, and only cannot wait for the others, which justifies no lockout
+			o.RetryAfter = start
+		default:
 			t.MaxWait = maxWait
 			l.grown += s.decideLinked(l.at, t, 0, now, o)
-			continue
 		}
-		if !t.canVeto() {
-			l.grown += s.decideLinked(l.at, t.asDryRun(t.MaxWait), 0, now, o)
-		}
-		o.Withheld = true
-		o.Wait = 0
 	}
 }
 

@@ -93,6 +93,14 @@ func (o *movingOwner) Take(t *bucket.Take) bucket.Outcome {
 	return out
 }
 
+// TakeAll decides linked operations.
+func (o *movingOwner) TakeAll(takes ...bucket.Take) []bucket.Outcome {
+	outs := make([]bucket.Outcome, len(takes))
+	o.Store.TakeAll(takes, outs)
+	o.replicate()
+	return outs
+}
+
 // plans returns the limits and the deficits of the buckets.
 func (o *movingOwner) plans() (all []bucket.State) {
 	for _, st := range exportAll(o.Store) {

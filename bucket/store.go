@@ -192,7 +192,7 @@ func (s *Store) takeNew(t *Take, hash uint32, o *Outcome) (grown int64) {
 		o.set(t, new(t.request().DecideFull(s.now())), "")
 		return 0
 	}
-	r, ok := s.reserveRoom(t, hash)
+	r, ok := s.reserveRoom(t, hash, false)
 	if !ok {
 		o.Err = ErrFull
 		return 0
@@ -207,12 +207,12 @@ type room struct {
 }
 
 // reserveRoom reserves room for the new bucket of a take. It fails only for a quota that is kept for invoices. The
-// caller holds no lock.
-func (s *Store) reserveRoom(t *Take, hash uint32) (r room, ok bool) {
+// caller holds no lock. holdsRoom is explained in evictionRequest.
+func (s *Store) reserveRoom(t *Take, hash uint32, holdsRoom bool) (r room, ok bool) {
 	if algo.Limit(t.Limit).KeepsUsage() {
 		return r, s.admitBilled(t, hash)
 	}
-	r.flags, r.freed = s.reserveForNewKey(new(s.classOf(t)))
+	r.flags, r.freed = s.reserveForNewKey(new(s.classOf(t)), holdsRoom)
 	return r, true
 }
 

@@ -16,6 +16,9 @@ type evictionRequest struct {
 	cheapOnly   bool    // only buckets whose loss matters little may be evicted
 	allowBilled bool    // MaxBytes is exceeded, so as a last resort even usage kept for invoices may be evicted
 	repayment   bool    // an extra eviction to get back to the bound, which is not worth a new sample
+	// holdsRoom says that the caller has reserved room for another bucket, which it inserts only after this request. So it
+	// must not wait for reserved room to become a victim.
+	holdsRoom bool
 }
 
 const (
@@ -104,7 +107,7 @@ func (v *victimPool) next(s *Store, r role, req evictionRequest) (sampled, evict
 		victim := v.pop()
 		mayRepay := !req.byBytes && s.borrowed.Load() > 0 && v.secondIsCheap(&victim, pays)
 		return victim, eviction{repay: v.surplus || mayRepay}
-	case s.frozenShards.Load() > 0 || req.byBytes: // futile to retry if Freeze protects all other buckets
+	case s.frozenShards.Load() > 0 || req.byBytes || req.holdsRoom: // futile to retry if Freeze protects all other buckets
 		return sampled{}, eviction{result: notEvicted}
 	}
 	return sampled{}, eviction{result: staleVictim}

@@ -1,6 +1,7 @@
 package redisstore
 
 import (
+	"errors"
 	"math/rand/v2"
 	"strconv"
 	"testing"
@@ -39,6 +40,9 @@ func TestDecisions(t *testing.T) {
 	s, clock := newStoreWithClock(t, redistest.Start(t))
 	for n, c := range decisions.Load(t, "*") {
 		t.Run(c.Name, func(t *testing.T) {
+			if c.HasSeveralBuckets() {
+				t.Skip("a script in Redis decides one bucket, so nodes link no takes for this store")
+			}
 			now := decisions.Start
 			for _, step := range c.Steps {
 				take, err := step.Take("api", strconv.Itoa(n))
@@ -47,6 +51,12 @@ func TestDecisions(t *testing.T) {
 				}
 				now = now.Add(step.After)
 				clock.set(now)
+				if take.Op() == bucket.OpPause && take.Op().Fits(take.Limit) {
+					if o := takeOne(t.Context(), s, take); !errors.Is(o.Err, bucket.ErrLimit) {
+						t.Fatalf("%s\ngot %+v, want a refusal", step.Source, o)
+					}
+					return // the remaining steps depend on the pause
+				}
 				if got := mustTake(t, s, take); got != step.Want {
 					t.Fatalf("%s\ngot %+v", step.Source, got)
 				}

@@ -112,9 +112,15 @@ const (
 // readOnly is the value at chargeArg for a dry run.
 const readOnly = 2
 
+// errPause wraps bucket.ErrLimit, since Redis works and another attempt would not help.
+var errPause = fmt.Errorf("%w in redis: the scripts cannot pause a key: expected a store in memory", bucket.ErrLimit)
+
 // scriptArgs returns the arguments of the script: see ARGV in lua/take.lua. Now is what time it is in Redis, as
 // far as that is known.
 func (s *Store) scriptArgs(t *bucket.Take, now time.Time) ([]any, error) {
+	if t.Op() == bucket.OpPause {
+		return nil, errPause
+	}
 	n, d, err := units(t.Limit)
 	if tokens, per := t.Limit.Rate(); t.Replace && t.Limit.Kind() == "" && tokens == 1 {
 		// The script compares such limits by time, so all of them have nanoseconds as their units.

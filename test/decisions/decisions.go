@@ -22,13 +22,18 @@
 // and may have max_wait=, lockout=, anchor_day= and keep_usage=. The options version=N, edited=TIME, planned and replace set
 // Version, Since, Planned and Replace of [bucket.Take], and grant=N and default_day set Grant and KeepsDay of its Tier.
 //
-// The operations are peek, reset and unlock; take, charge, refund and dry-run with a cost; and acquire, renew and release with a letter
-// for the lease. Their options are max_wait=, owed= for Take.Age, and cost= for a lease. A refund names its period with
+// The operations are peek, reset and unlock; take, charge, refund and dry-run with a cost; pause with a duration; and acquire, renew and
+// release with a letter for the lease. Their options are max_wait=, owed= for Take.Age, and cost= for a lease. A refund names its period with
 // period=TIME. It adds of=PERIOD if the quota had other periods then, or until=TIME for a period with a billing day. The
 // options held and locks set those fields, and named says that the caller has named the limit's billing day.
 //
-// The result is allow or deny, with left=, reset=, retry=, wait=, locked= and burst=. A missing field must be 0, and a missing
-// burst that of the limit.
+// The result is allow or deny, with left=, reset=, retry=, wait=, locked=, paused= and burst=. A missing field must be 0, and
+// a missing burst that of the limit.
+//
+// A line "bucket NAME" switches to another bucket of the case, which has its own limit. An operation that begins with "and NAME"
+// is linked with the one before it (see [bucket.Store.TakeAll]), and goes to the bucket with that name. The option shadow sets
+// Take.Shadow, and the result has "withheld" if the operation was not applied. Redis runs no case with several buckets: its
+// scripts decide one bucket at a time, so nodes never link takes for it. It refuses a pause, which ends the case there.
 //
 // "sleep DURATION" and "at TIME" advance the clock. A duration is like 1.5s, 30d12h or never. A time is in UTC, like 2036-03-30,
 // 2036-03-30T12:00:00, or 12:00:00 on the first day. Both are whole microseconds, to which [RoundUp] rounds finer results.
@@ -36,15 +41,21 @@ package decisions
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// A Case is the life of one bucket, which is full at first.
+// A Case is the life of one bucket, or of a few with one key. They are full at first.
 type Case struct {
 	Name  string
 	Steps []Step
+}
+
+// HasSeveralBuckets reports whether the case has a line "bucket".
+func (c Case) HasSeveralBuckets() bool {
+	return slices.ContainsFunc(c.Steps, func(s Step) bool { return s.Bucket != "" })
 }
 
 // A Step is one check and the decision that it must get.
@@ -76,6 +87,11 @@ type Step struct {
 	Tier        bucket.Tier
 	Held, Locks bool
 	NamesDay    bool // the caller has named the billing day
+
+	Pause          time.Duration
+	Bucket         string // "" in a case with one bucket
+	Linked, Shadow bool   // see bucket.Take
+	Withheld       bool   // belongs to Want
 }
 
 // A Rule is a limit: a bucket holds up to Burst tokens, and gets Tokens of them back every Per.
@@ -108,9 +124,10 @@ func (s Step) Take(name, key string) (bucket.Take, error) {
 		day = uint8(s.Billing.AnchorDay)
 	}
 	return bucket.Take{
-		Name: name, Key: key, Limit: l, Version: s.Version, Cost: s.Cost, Charge: s.Charge, Replace: s.Replace,
+		Name: name + s.Bucket, Key: key, Limit: l, Version: s.Version, Cost: s.Cost, Charge: s.Charge, Replace: s.Replace,
 		Lease: bucket.LeaseID{s.Lease}, Since: unixAfterStart(s.Edited), Period: period, Planned: s.Planned,
 		DryCost: s.Dry, MaxWait: s.MaxWait, Age: s.Owed, Tier: s.Tier, Held: s.Held, Locks: s.Locks, AnchorDay: day,
+		Pause: s.Pause, Linked: s.Linked, Shadow: s.Shadow,
 	}, err
 }
 

@@ -43,8 +43,9 @@ func Load(tb testing.TB, pattern string) (all []Case) {
 // A parser reads one script. It keeps the first error.
 type parser struct {
 	cases      []Case
-	limit      *Step
-	now, since time.Duration // after Start: the clock, and the time of the last operation
+	bucket     string           // the name in the last line "bucket"
+	limits     map[string]*Step // by the name of their bucket
+	now, since time.Duration    // after Start: the clock, and the time of the last operation
 	err        error
 }
 
@@ -58,6 +59,7 @@ func parse(file, text string) ([]Case, error) {
 		case len(words) == 0:
 		case words[0] == "case":
 			p = parser{cases: append(p.cases, Case{Name: strings.TrimSuffix(file, ".txt") + "/" + strings.Join(words[1:], " ")})}
+			p.limits = map[string]*Step{}
 		case len(p.cases) == 0:
 			p.fail("expected a case first")
 		case words[0] == "sleep" && len(words) == 2:
@@ -66,8 +68,13 @@ func parse(file, text string) ([]Case, error) {
 			p.advance(p.time(words[1]) - p.now)
 		case words[0] == "limit" && len(words) > 2:
 			p.setLimit(words[1], words[2], words[3:])
+		case words[0] == "bucket" && len(words) == 2:
+			p.bucket = words[1]
+		case words[0] == "and" && len(words) > 2:
+			p.link(words[1])
+			p.addStep(source, words[1], strings.Join(words[2:], " "))
 		default:
-			p.addStep(source, line)
+			p.addStep(source, p.bucket, line)
 		}
 		if p.err != nil {
 			return nil, fmt.Errorf("%s: %w", source, p.err)
@@ -94,7 +101,7 @@ func (p *parser) advance(d time.Duration) {
 }
 
 func (p *parser) setLimit(kind, amount string, words []string) {
-	l := new(Step)
+	l := &Step{Bucket: p.bucket}
 	count, per, _ := strings.Cut(amount, "/")
 	l.Rule.Burst = p.number(count)
 	switch kind {
@@ -120,7 +127,7 @@ func (p *parser) setLimit(kind, amount string, words []string) {
 		p.fail("expected burst only for a rate")
 	}
 	_, err := l.Take("", "")
-	p.limit, p.err = l, cmp.Or(p.err, err)
+	p.limits[p.bucket], p.err = l, cmp.Or(p.err, err)
 }
 
 // quotaKind turns a period such as 1m, day or day@Europe/Berlin into a kind for bucket.LimitOf.
@@ -132,17 +139,27 @@ func quotaKind(period string) string {
 	return "quota " + unit + " " + cmp.Or(zone, "UTC")
 }
 
-func (p *parser) addStep(source, line string) {
+// link ties the last operation to the next one, which goes to the named bucket.
+func (p *parser) link(name string) {
+	steps := p.cases[len(p.cases)-1].Steps
+	if len(steps) == 0 || p.now != p.since || steps[len(steps)-1].Bucket == name {
+		p.fail("expected an operation on another bucket directly before")
+		return
+	}
+	steps[len(steps)-1].Linked = true
+}
+
+func (p *parser) addStep(source, name, line string) {
 	before, after, _ := strings.Cut(line, "->")
 	call, result := strings.Fields(before), strings.Fields(after)
-	if p.limit == nil || len(call) == 0 || len(result) == 0 || result[0] != "allow" && result[0] != "deny" {
+	if p.limits[name] == nil || len(call) == 0 || len(result) == 0 || result[0] != "allow" && result[0] != "deny" {
 		p.fail("expected sleep DURATION, at TIME, limit KIND AMOUNT, or after a limit lines such as: take 1 -> allow left=2")
 		return
 	}
-	s := *p.limit
+	s := *p.limits[name]
 	s.Source, s.After, p.since = source, p.now-p.since, p.now
 	p.options(p.operation(&s, call), map[string]any{
-		"max_wait": &s.MaxWait, "owed": &s.Owed, "held": &s.Held, "locks": &s.Locks, "named": &s.NamesDay,
+		"max_wait": &s.MaxWait, "owed": &s.Owed, "held": &s.Held, "locks": &s.Locks, "named": &s.NamesDay, "shadow": &s.Shadow,
 		"cost": func(cost string) {
 			if s.Lease == 0 {
 				p.fail("expected cost only with a lease")
@@ -157,6 +174,7 @@ func (p *parser) addStep(source, line string) {
 	d.Allowed, d.Burst = result[0] == "allow", s.Rule.Burst
 	p.options(result[1:], map[string]any{
 		"left": &d.Remaining, "burst": &d.Burst, "retry": &d.RetryAfter, "reset": &d.ResetAfter, "wait": &d.Wait, "locked": &d.LockedFor,
+		"paused": func(left string) { d.Paused, d.LockedFor = true, p.duration(left) }, "withheld": &s.Withheld,
 	})
 	c := &p.cases[len(p.cases)-1]
 	c.Steps = append(c.Steps, s)
@@ -179,12 +197,14 @@ func (p *parser) operation(s *Step, words []string) []string {
 		s.Cost, s.Charge = p.number(words[1]), op == "charge"
 	case op == "refund":
 		s.Cost = -p.number(words[1])
+	case op == "pause":
+		s.Pause = p.duration(words[1])
 	case op == "dry-run":
 		s.Dry = p.number(words[1])
 	case leased && len(words[1]) == 1:
 		s.Cost, s.Lease = leaseCost, words[1][0]
 	default:
-		p.fail("expected peek or reset; take, charge, refund or dry-run with a cost; or acquire, renew or release with a letter")
+		p.fail("expected peek or reset; take, charge, refund or dry-run with a cost; pause with a duration; or acquire, renew or release with a letter")
 	}
 	return words[2:]
 }

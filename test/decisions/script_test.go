@@ -25,8 +25,12 @@ func TestInvalidScripts(t *testing.T) {
 		start + "peek -> allow left=9 left=3": "repeated option",
 		start + "refund -1 -> allow":          "a cost from 0",
 		start + "take 9 cost=1 -> allow":      "only with a lease",
-		start + "refund 1 period=00:00:00 -> allow": "after the start",
-		start + "limit quota 3/dya":                 "a period is",
+		start + "refund 1 period=00:00:00 -> allow":                               "after the start",
+		start + "limit quota 3/dya":                                               "a period is",
+		start + "pause soon -> allow":                                             "invalid duration",
+		start + "and b take 1 -> allow":                                           "directly before",
+		start + "peek -> allow\nand b peek -> allow":                              "after a limit",
+		start + "bucket b\nlimit window 1/1s\npeek -> allow\nand b peek -> allow": "on another bucket",
 	} {
 		if _, err := parse("x.txt", script); err == nil || !strings.Contains(err.Error(), message) {
 			t.Errorf("%q: %v, expected %q", script, err, message)
@@ -42,7 +46,8 @@ func TestEachKindGetsEachOperation(t *testing.T) {
 			if seen[kind] == nil {
 				seen[kind] = map[bucket.Op]bool{}
 			}
-			seen[kind][bucket.OpOf(s.Cost, s.Charge, bucket.LeaseID{s.Lease})] = true
+			take, _ := s.Take("", "") // parse has checked the limit
+			seen[kind][take.Op()] = true
 		}
 	}
 	for kind, ops := range seen {

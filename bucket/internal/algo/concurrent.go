@@ -102,6 +102,13 @@ func (*concurrentKind) apply(b *Cell, req Request, now calendar.Moment) (o Respo
 // wasReleased reports whether the bucket has a tombstone for the lease.
 func (b *Cell) wasReleased(id ledger.LeaseID) bool { return b.released().Find(id) >= 0 }
 
+// HasLease reports whether a lease is active in the bucket, and whether it has a tombstone. An acquire is allowed in the
+// first case and denied in the second, however many slots are free.
+func (b *Cell) HasLease(id ledger.LeaseID, now calendar.Moment) (active, released bool) {
+	at := b.held().Find(id)
+	return at >= 0 && b.held()[at].Until > now.Mono, b.wasReleased(id)
+}
+
 // admitStray reports whether the release of an unknown lease gets a tombstone, and counts it against req.Strays if so.
 func (b *Cell) admitStray(req *Request, now calendar.Moment) bool {
 	if req.Writer == 0 || b.wasReleased(req.Lease) {

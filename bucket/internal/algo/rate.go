@@ -130,6 +130,9 @@ func (v *Level) decide(l Limit, req *Request, d *Decision) {
 	allowed := true
 	switch {
 	case req.Charge:
+		if req.Cost > 0 && req.pauseLeft <= 0 { // or the tokens that an ended pause still withholds would pay for it
+			*v = v.available(l, req)
+		}
 		allowed = v.charge(l, req.Cost)
 	case req.Op == OpTake:
 		allowed, d.Wait = v.reserve(l, req.Cost, req)

@@ -49,11 +49,13 @@ func (v Level) available(l Limit, req *Request) Level {
 // reserve is take for a request that accepts a wait of up to req.MaxWait. It returns how long the caller has to wait.
 func (v *Level) reserve(l Limit, cost int64, req *Request) (allowed bool, wait time.Duration) {
 	shortest, longest := max(req.Start, req.pauseLeft), min(req.MaxWait, l.Options().MaxWait)
-	if cost > l.burst || shortest > max(longest, 0) {
+	deepest := l.unitsWithin(longest)
+	startsTooLate := shortest > 0 && shortest > l.wait(deepest) // that is less than longest if the debt is capped
+	if cost > l.burst || startsTooLate {
 		return false, 0
 	}
 	units := v.available(l, req).units - cost*l.d
-	if units < -l.unitsWithin(longest) {
+	if units < -deepest {
 		return false, 0
 	}
 	v.units = units
