@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -94,6 +95,7 @@ func run(t *testing.T, f func(t *testing.T, m *Mux[*question, *answer], d *diale
 				return q
 			},
 			Number:   func(a *answer) uint64 { return a.number },
+			Linked:   func(q **question) bool { return strings.HasSuffix((*q).text, "+") },
 			MaxBatch: 4,
 		})
 		m.Start()

@@ -90,7 +90,10 @@ func (a *answerer) answer(ctx context.Context, checks *peerv1.Checks) error {
 	var frozen frozenChecks
 	for i, at := range a.at {
 		if errors.Is(a.outs[i].Err, bucket.ErrFrozen) {
-			frozen = frozen.with(&a.questions[at], a.takes[i])
+			t := a.takes[i]
+			// The next take may have a response already, as a repeat. The link would then tie this one to another check.
+			t.Linked = t.Linked && i+1 < len(a.outs) && errors.Is(a.outs[i+1].Err, bucket.ErrFrozen)
+			frozen = frozen.with(&a.questions[at], t)
 			continue
 		}
 		replies.add(a.questions[at].seq, &a.outs[i])

@@ -14,6 +14,7 @@ import (
 	"github.com/tokenring/tokenring/node/ownership"
 	"github.com/tokenring/tokenring/node/replication"
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
+	"github.com/tokenring/tokenring/ring"
 	"github.com/tokenring/tokenring/test/alloc"
 	"github.com/tokenring/tokenring/transport/codec"
 	"github.com/tokenring/tokenring/transport/frame"
@@ -83,6 +84,7 @@ func FuzzChecks(f *testing.F) {
 			{seq: math.MaxUint64, left: time.Second, take: charged},
 			{seq: 4, take: take("api", "late", api, bucket.Reset)},
 		},
+		linkedQuestions(f),
 	} {
 		f.Add(encode(f, checksToWire(questions)))
 	}
@@ -101,7 +103,11 @@ func FuzzChecks(f *testing.F) {
 				continue
 			}
 			good = append(good, q)
-			if c := q.take.Cost; len(q.take.Name) > maxName || len(q.take.Key) > bucket.MaxKeyBytes || (c > bucket.MaxCost || c < -bucket.MaxCost) && c != bucket.Reset {
+			c := q.take.Cost
+			badCost := (c > bucket.MaxCost || c < -bucket.MaxCost) && c != bucket.Reset && c != bucket.Unlock
+			badPause := q.take.Pause < 0 || q.take.Pause > bucket.LongestWait || q.take.Pause > 0 && q.take.Wanted() != 0
+			badPartition := q.take.Partition < 0 || q.take.Partition >= ring.Partitions
+			if len(q.take.Name) > maxName || len(q.take.Key) > bucket.MaxKeyBytes || badCost || badPause || badPartition {
 				t.Errorf("take %+v", q.take)
 			}
 		}
@@ -122,6 +128,7 @@ func FuzzOutcomes(f *testing.F) {
 	answers.add(1, &bucket.Outcome{Decision: bucket.Decision{Allowed: true, Burst: 20, Remaining: 19, ResetAfter: time.Second}})
 	answers.add(math.MaxUint64, &bucket.Outcome{Decision: bucket.Decision{Burst: math.MaxInt64, RetryAfter: bucket.Never, ResetAfter: bucket.Never}})
 	answers.add(2, &bucket.Outcome{Err: errExpired})
+	answers.add(4, &bucket.Outcome{Decision: bucket.Decision{Allowed: true, Paused: true, Burst: 1, LockedFor: time.Second}, Withheld: true})
 	answers.add(3, &bucket.Outcome{Err: &node.MovedError{To: ownership.Epoch{Counter: 3, Boot: 5}}})
 	f.Add(encode(f, newOutcomes().wire))
 	f.Add(encode(f, answers.wire))
