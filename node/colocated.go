@@ -45,15 +45,24 @@ func (l *countedLimits) siteOf(c *Check) bucketID {
 	return bucketID{l.placementOf(name), c.bucketKey(rule)}
 }
 
-// commonSite returns the site of all parts of a check. ok is false if they have none in common, or are too many.
+// commonSite returns the site of all parts of a check. ok is false if they have none in common, are too many, or
+// name one bucket twice.
 func (l *countedLimits) commonSite(parts []Check) (site bucketID, ok bool) {
 	site = l.siteOf(&parts[0])
+	if len(parts) > maxLinked {
+		return site, false
+	}
 	for i := 1; i < len(parts); i++ {
 		if l.siteOf(&parts[i]) != site {
 			return site, false
 		}
+		for earlier := range i {
+			if limitName(&parts[earlier]) == limitName(&parts[i]) {
+				return site, false
+			}
+		}
 	}
-	return site, site != bucketID{} && len(parts) <= maxLinked
+	return site, site != bucketID{}
 }
 
 // notColocated ends the error for several limits that wait, if the cluster could decide in one step.
@@ -172,7 +181,7 @@ func (c *multiCall) decideInOneStep(ctx context.Context) {
 		}
 	}
 	c.take(ctx, b, c.positions, c.timeoutLeft)
-	c.rollBackOrConfirm(context.WithoutCancel(ctx))
+	c.rollBackOrConfirm(ctx)
 }
 
 // routeLinked adds the takes of a multi-limit check to a batch, linked and with one route. It does not use the denial cache,

@@ -146,7 +146,7 @@ func (n *Node) resolve(b *batch, i int, t *bucket.Take) *limits.Rule {
 	t.Pause = min(c.Pause, maxPause)
 	n.fillTake(t, c, rule, choice, isHidden)
 	if c.Cost == bucket.Unlock {
-		t.Cost = unlockCost(rule.Limit, a.CanPause)
+		t.Cost = unlockCost(rule.Limit, n.pauseObstacle() == nil) // not a.CanPause: a pause outlasts the removal of max_pause
 	}
 	return rule
 }
@@ -345,15 +345,15 @@ func (n *Node) fillTake(t *bucket.Take, c *Check, rule *limits.Rule, choice limi
 	}
 }
 
-// unlockCost returns the special cost that ends the lockout or the pause of a key, or 0 if the limit has neither. If a
+// unlockCost returns the special cost that ends the lockout or the pause of a key, or 0 if it can have neither. If a
 // rate or a window has a lockout, its bucket is also reset, since the key's next check would otherwise be denied and lock
 // it out again.
-func unlockCost(l bucket.Limit, canPause bool) int64 {
+func unlockCost(l bucket.Limit, mayBePaused bool) int64 {
 	hasLockout := l.Options().Lockout > 0
 	switch {
 	case hasLockout && !l.IsQuota():
 		return bucket.Reset
-	case hasLockout || canPause:
+	case hasLockout || mayBePaused:
 		return bucket.Unlock
 	}
 	return 0
@@ -508,7 +508,7 @@ func (g *group) writeAnswer(i int, a *Answer, nodeID string) {
 	if t.DryCost > 0 && !o.Withheld {
 		a.finishDryRun(t.DryCost)
 	}
-	if a.Kind.row().Leases {
+	if a.Kind.row().Leases && !o.Withheld {
 		a.completeLease(t, g.resentAfterLoss[i])
 	}
 }

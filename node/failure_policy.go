@@ -8,6 +8,7 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/internal/fallback"
+	"github.com/tokenring/tokenring/node/limits"
 )
 
 // degradedRetryAfter is the RetryAfter in the answer to a check that a failure policy has denied.
@@ -94,6 +95,10 @@ func (n *Node) markDegraded(b *batch, g *group, i int) undecidedTake {
 		Overloaded: o.Err == errTimeout,
 		Lasting:    n.isLastingFailure(o.Err),
 	}}
+	mayStartInPause := b.purpose == fallback.Check && t.Asks() && u.Policy != limits.Deny
+	if mayStartInPause && n.localShare.Paused(t, n.shareDivision()) { // neither the owner nor its replica knows the pause yet
+		u.Policy = limits.Local
+	}
 	if u.FailedOver { // the old owner may have applied the take, so the new owner was only asked for a peek
 		a.Burst, a.Wait = o.Burst, o.Wait
 		u.Exhausted = !fitsNewOwner(b, g, i)

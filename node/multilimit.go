@@ -218,7 +218,7 @@ func (c *multiCall) attempt(ctx context.Context) {
 		c.assignStages(peeked)
 		c.takeInStages(ctx)
 	}
-	c.rollBackOrConfirm(context.WithoutCancel(ctx))
+	c.rollBackOrConfirm(ctx)
 }
 
 // lostRace reports whether a denied check deserves another attempt. That is so if it has taken tokens from one limit
@@ -841,7 +841,7 @@ func (c *multiCall) recordResult(j *multiCheck, i int) {
 
 // rollBackOrConfirm ends an attempt. For denied checks it refunds the tokens that were taken, each to where it came
 // from: the owner, this node's share of the limit, or the fallback Redis. For allowed checks it tells the owners that
-// were warned of a possible refund (bucket.Take.Held) that none will come.
+// were warned of a possible refund (bucket.Take.Held) that none will come. It does so even if ctx has ended.
 func (c *multiCall) rollBackOrConfirm(ctx context.Context) {
 	var byPurpose [fallback.UndoPolicy + 1][]Check
 	for _, j := range c.pending {
@@ -875,7 +875,7 @@ func (c *multiCall) rollBackOrConfirm(ctx context.Context) {
 	}
 	for purpose, checks := range byPurpose {
 		if len(checks) > 0 {
-			c.node.sendFollowUps(ctx, c.limits, timeout, checks, fallback.Purpose(purpose))
+			c.node.sendFollowUps(context.WithoutCancel(ctx), c.limits, timeout, checks, fallback.Purpose(purpose))
 		}
 	}
 }
@@ -1058,5 +1058,5 @@ func (n *Node) Refund(ctx context.Context, checks []Check, answers []Answer) {
 	for _, j := range c.pending {
 		j.rejected = true
 	}
-	c.rollBackOrConfirm(context.WithoutCancel(ctx))
+	c.rollBackOrConfirm(ctx)
 }

@@ -139,8 +139,9 @@ func (n *Node) Later(ctx context.Context, takes []bucket.Take, outs []bucket.Out
 		changed := n.owners.Changed()
 		again.reset(n.config.Boot)
 		for i := range takes {
-			if outs[i].Err == bucket.ErrFrozen {
-				again.add(ownership.Route{}, i, &takes[i])
+			if t := takes[i]; outs[i].Err == bucket.ErrFrozen {
+				t.Linked = t.Linked && i+1 < len(outs) && outs[i+1].Err == bucket.ErrFrozen // or it would be linked to another check
+				again.add(ownership.Route{}, i, &t)
 			}
 		}
 		n.Take(ctx, again.takes, again.outs)

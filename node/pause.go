@@ -8,8 +8,8 @@ import (
 )
 
 // A pause (Check.Pause) is an operation like a refund: it goes to the owner of the bucket, which keeps it as a lock. If
-// the owner is late, the pause is owed, and delivered with the time that is left of it. This file says when a pause is
-// refused.
+// the owner is late, the pause is owed, and delivered with the time that is left of it. Until then, this node's share of the
+// limit is paused and decides in place of the failure policy. This file says when a pause is refused.
 
 var (
 	errPauseInRedis = errors.New("pause_ms: Redis mode has no pauses: expected nodes that run without --backend redis")

@@ -100,6 +100,7 @@ func (f *Floods) Lookup(t *bucket.Take) (d bucket.Outcome, node string, ok bool)
 			*left = max(0, *left-(now-known.at))
 		}
 	}
+	d.Paused = d.Paused && d.LockedFor > 0
 	return d, known.node, true
 }
 

@@ -89,7 +89,7 @@ func (e *denial) denies(t *bucket.Take, now time.Duration) bool {
 
 // isDisprovedBy reports whether an allowed operation shows that the denial no longer holds.
 func (e *denial) isDisprovedBy(t *bucket.Take, o *bucket.Outcome) bool {
-	gotAsMuch := t.Asks() && t.Wanted() >= e.cost && o.Wait == 0
+	gotAsMuch := t.Asks() && t.Wanted() >= e.cost && o.Wait == 0 && !o.Withheld // a withheld take does not report its wait
 	return o.LockedFor == 0 && (t.Op().Restores() || gotAsMuch)
 }
 

@@ -30,6 +30,12 @@ func (s *Share) Take(of *bucket.Take, among Division) bucket.Decision {
 	return s.buckets.Take(&t).Decision
 }
 
+// Paused reports whether the key of a take has a pause that this node has yet to deliver to its owner.
+func (s *Share) Paused(t *bucket.Take, among Division) bool {
+	peek := bucket.Take{Partition: t.Partition, Name: t.Name, Key: t.Key, Limit: t.Limit, Planned: t.Planned, Advisory: true}
+	return s.Take(&peek, among).Paused
+}
+
 // Fits reports whether a take stays within this node's share of the tokens that a shared store has left. A key with one token
 // would otherwise get its whole limit again.
 func (s *Share) Fits(t *bucket.Take, among Division, left int64) bool {
@@ -48,7 +54,12 @@ func (s *Share) Fits(t *bucket.Take, among Division, left int64) bool {
 }
 
 // Paid takes a debt that a shared store had refused out of the share, since what the store has left reflects it from now on.
+// It also ends a pause that was delivered, since the share would not learn of an unlock.
 func (s *Share) Paid(d debts.Debt, among Division) {
+	if d.Pause > 0 {
+		d.Pause, d.Cost = 0, bucket.Unlock
+		s.Take(&d.Take, among)
+	}
 	if d.Refused && d.Cost > 0 {
 		d.Cost = -d.Cost
 		d.Charge = false
