@@ -121,7 +121,6 @@ func TestOneStepIsOneMessage(t *testing.T) {
 	withColocation(t, func(c *trio) {
 		names := []string{"rate", "quota", "window", "slots", "login", "notified"}
 		for i, want := range []bool{true, false} {
-			c.nodes["self"].thresholds = nil
 			if a := c.check(jointly("k", 1, names...)...); a.Allowed != want || a.Node != "b" || c.peers.count("b") != i+1 {
 				t.Errorf("%+v after %d messages, want allowed %v after %d", a, c.peers.count("b"), want, i+1)
 			}
@@ -143,7 +142,12 @@ func TestOneStepCountsOnceOrNotAtAll(t *testing.T) {
 		for _, allowed := range []bool{true, false} {
 			t.Run(fmt.Sprint(name, " ", allowed), func(t *testing.T) {
 				forPairsOfKinds(t, func(c *trio, first, second string) {
+					var before int64 // usage of the first limit, so that a refund of nothing would show
 					if !allowed {
+						if first != "slots" && first != "seats" {
+							before = 1
+						}
+						c.nodes["b"].one(c.Context(), Check{Limit: first, Key: "k", Cost: before})
 						c.useUp(second)
 					}
 					c.peers.set("b", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
@@ -155,12 +159,13 @@ func TestOneStepCountsOnceOrNotAtAll(t *testing.T) {
 					if a := c.check(jointly("k", 1, first, second)...); a.Allowed != allowed || a.Err != nil {
 						c.Fatalf("%+v", a)
 					}
-					if !allowed {
-						c.wantUsed("k", 0, first)
-					} else if name == "lost request" || name == "lost response" || name == "handover" {
+					switch {
+					case !allowed:
+						c.wantUsed("k", before, first)
+					case strings.HasPrefix(name, "failover"): // an operation in doubt is never sent to another owner
+						c.wantAtMostOne(first, second)
+					default:
 						c.wantUsed("k", 1, first, second)
-					} else {
-						c.wantAtMostOne(first, second) // an operation in doubt is never sent to another owner
 					}
 				})
 			})
@@ -385,7 +390,8 @@ func TestWithheldPartsCauseNoEvents(t *testing.T) {
 		n := c.nodes["self"]
 		n.thresholds, n.config.Observer = &reached, &locks
 		c.useUp("rate")
-		c.check(jointly("k", 5, "notified", "login", "rate")...)
+		c.nodes["b"].one(c.Context(), Check{Limit: "notified", Key: "k", Cost: 1}) // reaches the threshold, which b does not report
+		c.check(jointly("k", 4, "notified", "login", "rate")...)
 		if len(reached)+len(locks) > 0 {
 			t.Errorf("a denied check has reported %q and locked %q", reached, locks)
 		}
@@ -397,7 +403,7 @@ func TestWithheldPartsCauseNoEvents(t *testing.T) {
 		}
 		c.check(jointly("k", 3, "notified", "login")...)
 		c.check(jointly("k", 3, "quota", "login")...)
-		if !slices.Equal(reached, reports{"20% at 3"}) || !slices.Equal(locks, lockEvents{"login"}) {
+		if !slices.Equal(reached, reports{"20% at 4"}) || !slices.Equal(locks, lockEvents{"login"}) {
 			t.Errorf("reported %q and locked %q", reached, locks)
 		}
 	})
