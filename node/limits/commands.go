@@ -39,7 +39,7 @@ func (r *Registry) PutLimit(by, name string, body []byte) error {
 	}
 	err := r.command(by, ID{Limit: name}, func(*Set) ([]Entry, error) { return p.entries, nil })
 	if err == nil {
-		logWarnings(r.config.Logger.With("limit", name), p.warnings)
+		logWarnings(r.config.Logger.With("limit", name), append(p.warnings, r.Set().colocationWarnings(name)...))
 	}
 	return err
 }

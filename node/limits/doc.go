@@ -27,6 +27,7 @@
 //	  fields.go       the table of all fields, and how to add one
 //	  syntax.go       values such as rates, quotas, durations and times
 //	  file.go         the YAML or JSON of a limits file
+//	  colocation.go   the rules of colocate_with, for files and for edits
 //	  warnings.go     settings that are valid, but probably a mistake
 //	Resolving a check
 //	  set.go          Set: all limits at one moment

@@ -298,7 +298,8 @@ func storeLockout(s *Spec, x *ExtraTerms, parent *Terms) error {
 func storeMaxPause(s *Spec, x *ExtraTerms, parent *Terms) error {
 	d, err := parseMaxPause(*s.MaxPause)
 	x.MaxPause = shortDuration(d)
-	if err == nil && !parent.canHave(bucket.Options{Lockout: d}) { // a pause is a lock, as a lockout is
+	// A pause is a lock, as a lockout is. A limit keeps the field while it is blocked or unlimited.
+	if err == nil && !parent.hasNoBuckets() && !parent.canHave(bucket.Options{Lockout: d}) {
 		return fmt.Errorf("only applies to tokens that a key can use up, and the limit %s: "+
 			"expected a rate, a quota or a window, or no max_pause", parent.describeKind())
 	}

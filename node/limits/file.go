@@ -53,6 +53,7 @@ type parser struct {
 	now         time.Time // the time against which expiries are compared
 	entries     []Entry
 	lines       map[string]int // line of each limit by its name
+	colocated   []colocatedLimit
 	warnings    []Fault
 	isJSON      bool // JSON is probably generated, so 20.000 means 20; in YAML a person might mean 20000
 	fromCommand bool // the text is from the admin API: Registry.warnOfCredentials, not the parser, advises `secret: true`
@@ -101,6 +102,7 @@ func (p *parser) file(root *yaml.Node) {
 	for i, n := range p.list(list, "limits") {
 		p.limit(n, fmt.Sprintf("limits[%d]", i), "")
 	}
+	p.checkColocations()
 }
 
 // limit reads a limit and its overrides. name is the name from the request, or "" in a file, where the limit has a name
@@ -125,6 +127,9 @@ func (p *parser) limit(n *yaml.Node, path, name string) {
 	}
 	ok = ok && p.verify(n, f, path, &e, &e)
 	p.entries = append(p.entries, e)
+	if e.colocateWith() != "" {
+		p.colocated = append(p.colocated, colocatedLimit{e.Limit, f["colocate_with"], path + ".colocate_with"})
+	}
 	keys := overrideKeys{given: map[string]bool{}, respelled: map[string]bool{}, clients: map[netip.Prefix]int{}}
 	if e.Secret {
 		defer p.redact(len(p.faults))

@@ -125,7 +125,7 @@ func TestParseGivesTheDefaultAway(t *testing.T) {
 }
 
 func TestParseErrors(t *testing.T) {
-	limit := "expected name, rate, burst, quota, timezone, concurrent, hold, window, unlimited, on_failure, identify, secret, shadow, max_wait, lockout, plans, plan_from, anchor_day, keep_usage, notify_at, overrides"
+	limit := "expected name, rate, burst, quota, timezone, concurrent, hold, window, unlimited, on_failure, identify, secret, shadow, max_wait, lockout, max_pause, colocate_with, plans, plan_from, anchor_day, keep_usage, notify_at, overrides"
 	override := "expected key, rate, burst, quota, concurrent, window, unlimited, plan, anchor_day, expires, then"
 	for _, c := range []struct {
 		name, file string

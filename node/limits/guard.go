@@ -13,8 +13,9 @@ import (
 // start, because the overrides can only be fixed on a running node. Instead it keeps the previous terms of the limits
 // that fail.
 
-// checkEdits returns an error if the proposed edits would invalidate existing overrides, or would reset a key's quota
-// early. An edit from a file may change the kind of a limit that has overrides, which then stay stored but inactive.
+// checkEdits returns an error if the proposed edits would invalidate existing overrides or colocations, or would reset
+// a key's quota early. An edit from a file may change the kind of a limit that has overrides, which then stay stored
+// but inactive.
 func (s *Set) checkEdits(proposed []Entry, origin string) error {
 	replaced, limits := s.replacedBy(proposed), map[string]*Terms{}
 	for i := range proposed {
@@ -41,7 +42,7 @@ func (s *Set) checkEdits(proposed []Entry, origin string) error {
 			}
 		}
 	}
-	return nil
+	return s.checkColocations(proposed)
 }
 
 // replacedBy returns the IDs of the overrides that the proposed edits replace, both as written and as currently stored.
@@ -139,7 +140,7 @@ func periodLength(quota string) time.Duration {
 
 // safeStartupTerms returns the terms that a limit gets at startup when the limits file has changed it from before to
 // file. Normally these are the file's terms. If those would invalidate overrides, it returns the previous terms and
-// true. It then adds the file's new plans, since the file's overrides may name them. The caller holds the lock.
+// true. The caller holds the lock.
 func (r *Registry) safeStartupTerms(name string, before, file *Terms, replaced map[ID]bool) (Terms, bool) {
 	err := r.set.limits[name].checkDependents(before, file, replaced, FromFile)
 	if err == nil {
@@ -147,6 +148,12 @@ func (r *Registry) safeStartupTerms(name string, before, file *Terms, replaced m
 	}
 	r.config.Logger.Error("a limit stays as it was before this node started, since its limits file would demote customers: "+
 		"change their overrides, then run tokenring limits apply", "limit", name, "error", err)
+	return r.heldTerms(name, before, file), true
+}
+
+// heldTerms returns the terms of a limit whose change from before to file is refused at startup. They are the previous
+// ones plus the file's new plans, since the file's overrides may name them.
+func (r *Registry) heldTerms(name string, before, file *Terms) Terms {
 	s := before.fields()
 	plans := file.Extras.copyOfPlans()
 	maps.Copy(plans, before.Extras.plans())
@@ -154,9 +161,9 @@ func (r *Registry) safeStartupTerms(name string, before, file *Terms, replaced m
 		s.Plans = new(FormatPlans(plans))
 	}
 	if both, err := r.termsOf(name, s); err == nil {
-		return both, true
+		return both
 	}
-	return *before, true
+	return *before
 }
 
 // termsOf validates the fields of a limit, as for a command, and returns them as Terms.

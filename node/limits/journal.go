@@ -99,7 +99,13 @@ func (r *Registry) installFileChanges(before *Set) {
 			was = before.stored(e.ID)
 		}
 		if e.Key == "" && !e.Deleted && was != nil {
+			if err := checkBilledUsageStays(e.Limit, &was.Terms, &e.Terms); err != nil {
+				r.config.Logger.Error("a limit stays as it was before this node started, since its limits file would move billed usage",
+					"limit", e.Limit, "error", err)
+				e.Terms = r.heldTerms(e.Limit, &was.Terms, &e.Terms)
+			}
 			e.Terms, _ = r.safeStartupTerms(e.Limit, &was.Terms, &e.Terms, replaced)
+			r.logEditWarnings(e.Limit, &was.Terms, &e.Terms)
 			r.previousLimits = append(r.previousLimits, *was)
 		}
 	}

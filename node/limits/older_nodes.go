@@ -40,7 +40,8 @@ func KindNeeds(l bucket.Limit) uint8 {
 	return protocol.Rates
 }
 
-// Needs returns the version of the peer protocol that all members must support to enforce these limits.
+// Needs returns the version of the peer protocol that all members must support to enforce these limits, and to
+// store their edits.
 func (s *Set) Needs() int { return s.needs(false) }
 
 // needs returns the highest protocol version that any active entry requires. editsOnly skips the entries that are only
@@ -57,7 +58,7 @@ func (s *Set) needs(editsOnly bool) int {
 		if !editsOnly || l.entry.Version > 0 {
 			version = max(version, int(l.rule.Needs))
 		}
-		if editsOnly && l.entry.Version > 0 {
+		if l.entry.Version > 0 {
 			version = max(version, l.entry.needs())
 		}
 		version = max(version, l.overridesNeed(&l.entry.Terms, editsOnly))

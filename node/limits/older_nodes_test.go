@@ -43,6 +43,48 @@ func TestEachTermHasAVersion(t *testing.T) {
 	}
 }
 
+// extraVersions has, for each field of ExtraTerms, the protocol versions that a node needs to decide checks with it
+// and to store it.
+var extraVersions = map[string][2]int{
+	"NotifyAt": {protocol.LimitOptions, protocol.Thresholds}, "Layer": {protocol.LimitOptions, protocol.Layers},
+	"MaxPause": {protocol.LimitOptions, protocol.Pauses}, "ColocateWith": {protocol.Colocation, protocol.Colocation},
+}
+
+func TestEachExtraTermHasAVersion(t *testing.T) {
+	// Grant, Boosts and KeptUntil are only stored together with Layer.
+	withoutOwnVersion := strings.Fields("Plans PlanFrom KeepUsage MaxWait Lockout AnchorDay Plan Expires Then Inherits Grant Boosts KeptUntil")
+	for field := range reflect.TypeFor[ExtraTerms]().Fields() {
+		want, decided := extraVersions[field.Name]
+		if slices.Contains(withoutOwnVersion, field.Name) {
+			want = [2]int{protocol.LimitOptions, protocol.LimitOptions}
+		} else if !decided {
+			t.Errorf("ExtraTerms.%s has no protocol version: add it to Terms.needs or Terms.ownerNeeds, and to extraVersions", field.Name)
+			continue
+		}
+		var x ExtraTerms
+		setNonZero(t, reflect.ValueOf(&x).Elem().FieldByIndex(field.Index), "x")
+		one := Terms{Extras: extrasOf(x)}
+		if got := [2]int{one.ownerNeeds(), one.needs()}; got != want {
+			t.Errorf("ExtraTerms.%s needs the versions %v, want %v", field.Name, got, want)
+		}
+	}
+}
+
+// A field that owners need not know keeps older nodes out if it is in an edit, since they would drop it. In a file it
+// does not.
+func TestOnlyEditsNeedFieldsThatOwnersIgnore(t *testing.T) {
+	for fields, version := range map[string]int{"max_pause: 1m": protocol.Pauses, "notify_at: [80]": protocol.Thresholds} {
+		n := newNode(t, "a", "limits: [{name: api, quota: 5/day, "+fields+"}]")
+		if got := n.Set().Needs(); got >= version {
+			t.Errorf("a file with %s needs version %d", fields, got)
+		}
+		must(t, n.PutLimit("", "api", []byte("{quota: 6/day, "+fields+"}")))
+		if got := n.Set().Needs(); got != version {
+			t.Errorf("an edit with %s needs version %d, want %d", fields, got, version)
+		}
+	}
+}
+
 // If some members do not understand a command, it changes nothing, and the error names these members.
 func TestOlderNodesAreNamed(t *testing.T) {
 	older := []string{"node-1", "node-3"}
@@ -169,7 +211,8 @@ func TestOlderReadersAllowSomething(t *testing.T) {
 		"Secret": "{name: a, quota: 5/day, secret: true, overrides: [{key: k, quota: 9/day}]}",
 		"Window": "{name: a, window: 5/15m, lockout: 1h, overrides: [{key: k, window: 1000/1ms}, {key: j, window: 1/36500d}]}",
 		"Extras": `{name: a, quota: 5/month, plans: {pro: {quota: 9/month}}, anchor_day: 1, keep_usage: 7d, overrides: [
-			{key: k, plan: pro}, {key: j, anchor_day: 17}, {key: i, quota: 7/month, expires: 2200-01-01}]}`,
+			{key: k, plan: pro}, {key: j, anchor_day: 17}, {key: i, quota: 7/month, expires: 2200-01-01}]},
+			{name: b, rate: 5/s, max_pause: 1m, colocate_with: a}`,
 	}
 	for name, since := range termVersions {
 		if since <= protocol.Quotas {

@@ -41,6 +41,8 @@ type RegistryConfig struct {
 	// be the cluster's time.
 	Now    func() time.Time
 	Logger *slog.Logger
+	// InRedis says that the node runs in Redis mode. Fields that only work in cluster mode then cause warnings.
+	InRedis bool
 }
 
 // A Registry holds this node's copy of the cluster's limits. It applies commands and file reloads, and merges the edits
@@ -104,8 +106,18 @@ func NewRegistry(c RegistryConfig) *Registry {
 	}
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.Read = cmp.Or(c.Read, Default(c.OnFailure))
+	set := c.Read
+	if c.InRedis {
+		set = set.With(nil)
+		set.inRedis = true
+		for _, name := range set.names {
+			for _, w := range set.redisWarnings(name) {
+				c.Logger.Warn("limits file: "+w.Message, "limit", name, "field", w.Field)
+			}
+		}
+	}
 	return &Registry{registryState: &registryState{
-		config: c, set: c.Read, file: c.Read, peerFileEdits: map[ID][]Terms{}, needs: protocol.Rates, started: time.Now().Unix(),
+		config: c, set: set, file: c.Read, peerFileEdits: map[ID][]Terms{}, needs: protocol.Rates, started: time.Now().Unix(),
 	}}
 }
 
@@ -152,6 +164,11 @@ func (r *Registry) record(origin, by string, entries func(current *Set) ([]Entry
 		r.recordUndo(proposed)
 	}
 	r.install(proposed)
+	for i := range proposed {
+		if e := &proposed[i]; e.Key == "" {
+			r.logEditWarnings(e.Limit, before.definition(e.Limit), r.set.definition(e.Limit))
+		}
+	}
 	return proposed, before, r.set, nil
 }
 
@@ -241,7 +258,7 @@ func (r *Registry) install(entries []Entry) {
 	r.warnOfDormant(before, entries)
 	r.warnOfCredentials(before, entries)
 	r.warnOfFileEdits(before, entries)
-	r.logEditWarnings(before, entries)
+	r.warnOfColocations(before)
 	r.logChange(entries)
 	r.appendToJournal(entries)
 }
@@ -441,13 +458,15 @@ func summarize(entries []Entry) (names string, overrides int) {
 	return strings.Join(limits, ","), overrides
 }
 
-// logEditWarnings logs the results of Spec.EditWarnings for the limits that this node has just edited.
-func (r *Registry) logEditWarnings(before *Set, entries []Entry) {
-	for i := range entries {
-		if e := &entries[i]; e.Key == "" && e.Node == r.config.Node {
-			if was, is := before.stored(e.ID), r.set.stored(e.ID); was != nil && is != nil && was.Terms != is.Terms {
-				logWarnings(r.config.Logger.With("limit", e.Limit), new(is.fields()).EditWarnings(new(was.fields())))
-			}
-		}
+// logEditWarnings logs what no parser can say about a limit that this node has just edited: the results of
+// Spec.EditWarnings, and fields that Redis mode ignores. was is nil for a new limit, and is for a deleted one.
+func (r *Registry) logEditWarnings(name string, was, is *Terms) {
+	if is == nil || (was != nil && *was == *is) {
+		return
 	}
+	warnings := r.set.redisWarnings(name)
+	if was != nil {
+		warnings = append(warnings, new(is.fields()).EditWarnings(new(was.fields()))...)
+	}
+	logWarnings(r.config.Logger.With("limit", name), warnings)
 }

@@ -108,7 +108,7 @@ func TestCommandsThatAreWrong(t *testing.T) {
 	}{
 		{"rate", n.PutLimit("", "api", []byte(`{"rate":"10"}`)), `rate: "10" is not a rate: the period is missing: expected a slash and a unit, such as 10/minute`},
 		{"two faults", n.PutLimit("", "api", []byte(`{"rate":"1/s","burst":-1,"colour":1}`)),
-			`"colour" is not a field: expected name, rate, burst, quota, timezone, concurrent, hold, window, unlimited, on_failure, identify, secret, shadow, max_wait, lockout, plans, plan_from, anchor_day, keep_usage, notify_at, overrides; burst: "-1" is not a burst: ` + burstAllowed},
+			`"colour" is not a field: expected name, rate, burst, quota, timezone, concurrent, hold, window, unlimited, on_failure, identify, secret, shadow, max_wait, lockout, max_pause, colocate_with, plans, plan_from, anchor_day, keep_usage, notify_at, overrides; burst: "-1" is not a burst: ` + burstAllowed},
 		{"no JSON", n.PutLimit("", "api", []byte(`{"rate":`)), "did not find expected node content"},
 		{"nothing", n.PutLimit("", "api", nil), "is empty"},
 		{"another name", n.PutLimit("", "api", []byte(`{"name":"b","rate":"1/s"}`)), `name: "b" is another limit: expected "api", or no name`},

@@ -17,6 +17,7 @@ type Set struct {
 	names     []string          // sorted names of the limits that are not deleted
 	warnings  []Fault
 	saved     bool // the set was restored by FromRecords, so a newer limits file may exist
+	inRedis   bool // see RegistryConfig.InRedis
 }
 
 // A limit has everything that is stored under one limit name: its definition, overrides, bans and grants, and their
@@ -62,7 +63,7 @@ func (s *Set) Warnings() []Fault { return s.warnings }
 // With returns a new set that also has the given entries, except those that are older than the ones in s. Both sets
 // share everything that does not change.
 func (s *Set) With(entries []Entry) *Set {
-	next := &Set{onFailure: s.onFailure, clock: s.clock, limits: maps.Clone(s.limits)}
+	next := &Set{onFailure: s.onFailure, clock: s.clock, inRedis: s.inRedis, limits: maps.Clone(s.limits)}
 	changed := map[string][]string{} // changed keys of each limit; "" stands for the limit itself
 	for i := range entries {
 		e := &entries[i]

@@ -216,7 +216,7 @@ func (s *Set) WarningsOf(c Change, typed string) (all []Fault) {
 	}
 	limit := l.entry.fields()
 	if c.Key == "" {
-		all = limit.Warnings(nil)
+		all = slices.Concat(limit.Warnings(nil), s.colocationWarnings(c.Limit), s.redisWarnings(c.Limit))
 		if c.Before != nil {
 			all = append(all, limit.EditWarnings(new(c.Before.fields()))...)
 		}
@@ -234,6 +234,7 @@ func (s *Set) WarningsOf(c Change, typed string) (all []Fault) {
 // EditWarnings warns about what keys lose, such as plans or recorded usage, when a limit changes from the fields before
 // to s.
 func (s *Spec) EditWarnings(before *Spec) (all []Fault) {
+	all = s.moveWarnings(before)
 	if before.Plans != nil && !s.Unlimited {
 		was := maps.Clone(parsePlansOnce(*before.Plans).Value())
 		is := parsePlansOnce(*cmp.Or(s.Plans, new(""))).Value()

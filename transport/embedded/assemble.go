@@ -192,6 +192,7 @@ func (n *Node) newLimits() *limits.Registry {
 		Isolated:  func() bool { return n.edits.Isolated() },
 		Now:       n.editTime,
 		Logger:    n.log,
+		InRedis:   c.Backend == BackendRedis,
 	})
 }
 
