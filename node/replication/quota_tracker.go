@@ -20,6 +20,10 @@ type quotaTracker struct {
 	// started may lack the cluster's edits of limits, but it has no usage to lose either.
 	hasHadBuckets bool
 
+	// colocations has the field colocate_with of each quota when it was last seen. Deleted ones stay, since their
+	// buckets count again if they return.
+	colocations map[string]string
+
 	// What update found when it last read the limits.
 	limits     *limits.Set
 	count      int       // number of quotas among the limits
@@ -61,8 +65,21 @@ func (t *quotaTracker) update(set *limits.Set) {
 		if until := uncountedUntil(previous, rule, now); t.hasHadBuckets && !until.IsZero() {
 			t.recordNotKept(name, until.UnixNano())
 		}
+		t.trackColocation(name, set.ColocateWith(name), now)
 		t.addQuota(name, rule, now)
 	}
+}
+
+// trackColocation records a gap if colocate_with of a quota has changed, since its usage so far stays in the old
+// partitions.
+func (t *quotaTracker) trackColocation(name, with string, now time.Time) {
+	if old, known := t.colocations[name]; known && old != with && t.hasHadBuckets {
+		t.recordNotKept(name, now.UnixNano())
+	}
+	if t.colocations == nil {
+		t.colocations = map[string]string{}
+	}
+	t.colocations[name] = with
 }
 
 // addQuota counts a quota, and tells the register up to which period its usage has been discarded.

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/ownership"
 )
 
@@ -48,6 +49,9 @@ type ClusterConfig struct {
 	Routes     Routes
 	Peers      Peers
 	PageBytes  int // 0 for MaxPageBytes
+	// PartitionOf returns the partition that a key has under a limit. Buckets in any other are not listed. If it is
+	// nil, all are.
+	PartitionOf func(limit, key string) int
 }
 
 type cluster struct{ ClusterConfig }
@@ -231,7 +235,7 @@ func (b *batch) addTo(p *Page, left *int) {
 	p.Rows = slices.Grow(p.Rows, count)
 	for _, s := range b.slots {
 		rows := fit(s.Rows, left)
-		p.Rows = append(p.Rows, rows...)
+		p.Rows = b.appendInPlace(p.Rows, rows)
 		if len(rows) > 0 {
 			c.After = []byte(rows[len(rows)-1].Key)
 		}
@@ -246,4 +250,21 @@ func (b *batch) addTo(p *Page, left *int) {
 		}
 		c.Partition, c.After = c.Partition+1, nil
 	}
+}
+
+// appendInPlace appends those rows of the cursor's partition whose keys belong there. An edit of colocate_with leaves
+// the others behind: no check reaches their buckets, which stay until they expire.
+func (b *batch) appendInPlace(to, rows []bucket.KeyUsage) []bucket.KeyUsage {
+	if b.PartitionOf == nil {
+		return append(to, rows...)
+	}
+	placement := cmp.Or(b.cursor.ColocateWith, b.filter.Name)
+	for i := range rows {
+		if b.PartitionOf(placement, rows[i].Key) == b.cursor.Partition {
+			to = append(to, rows[i])
+		} else {
+			b.cursor.Moved = true
+		}
+	}
+	return to
 }

@@ -14,7 +14,12 @@ type cursor struct {
 	Incomplete bool   `json:"i,omitempty"` // an earlier page had a gap
 	Due        int64  `json:"d,omitempty"` // when the next page may be read, in Unix nanoseconds
 
-	// Of a Cluster. A key never changes its partition, so this position stays valid when partitions move.
+	// ColocateWith is that field of the limit when the export began. All pages use it, so that no key is listed twice
+	// if it is edited meanwhile.
+	ColocateWith string `json:"c,omitempty"`
+	Moved        bool   `json:"m,omitempty"` // rows were left out, since they are from before an edit of colocate_with
+
+	// Of a Cluster. A key has one partition throughout an export, so this position stays valid when partitions move.
 	Partition int    `json:"p,omitempty"`
 	After     []byte `json:"k,omitempty"` // the last key of the partition that was listed
 	Batch     int    `json:"n,omitempty"` // how many partitions are expected to fill a page

@@ -13,7 +13,7 @@ const (
 	Evicted       Reason = "evicted"         // buckets with usage were evicted
 	Lost          Reason = "lost"            // a node has failed with usage that no other copy has
 	PeriodEnded   Reason = "period_ended"    // the pages are not all of the same period
-	NotKept       Reason = "not_kept"        // keep_usage has passed or was set too late, or the limit has become secret
+	NotKept       Reason = "not_kept"        // keep_usage has passed or was set too late, or the limit has become secret or has moved
 	Crash         Reason = "crash"           // the last moments of a node that has failed; the export still counts as complete
 	Silent        Reason = "silent"          // a node is out of reach, and may still be deciding
 	Full          Reason = "full"            // new keys were refused for lack of room
@@ -64,4 +64,8 @@ func notKept() Gap {
 
 func hidden() Gap {
 	return Gap{Reason: NotKept, Message: "usage from before the limit became secret is left out, since its keys are credentials: to export it, turn secret off for a moment"}
+}
+
+func moved() Gap {
+	return Gap{Reason: NotKept, Message: "usage from before an edit of colocate_with is left out, since the limit's buckets have moved"}
 }

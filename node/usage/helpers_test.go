@@ -1,6 +1,7 @@
 package usage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,13 +18,16 @@ import (
 
 const partitions = 31
 
+func partitionOf(limit, key string) int { return ring.Partition(limit, key) % partitions }
+
 // A testCluster has three nodes with real stores, whose boots are 1 to 3. All get every take, so that a partition moves by a
 // change of roles alone. It runs in a synctest bubble, whose time begins on 2000-01-01.
 type testCluster struct {
 	t         *testing.T
 	set       *limits.Set
 	pageBytes int
-	stores    [4]*bucket.Store // by boot
+	placement func(limit, key string) int // nil if the test chooses partitions freely
+	stores    [4]*bucket.Store            // by boot
 
 	mu     sync.Mutex // guards what follows
 	routes [partitions]uint64
@@ -54,7 +58,7 @@ func (c *testCluster) setLimits(file string) {
 
 func (c *testCluster) charge(limit, key string, cost int64) {
 	key = c.set.Resolve(limit, "").Key(key)
-	c.take(bucket.Take{Name: limit, Key: key, Cost: cost, Partition: ring.Partition(limit, key) % partitions})
+	c.take(bucket.Take{Name: limit, Key: key, Cost: cost, Partition: partitionOf(cmp.Or(c.set.ColocateWith(limit), limit), key)})
 }
 
 func (c *testCluster) take(t bucket.Take) {
@@ -120,6 +124,7 @@ func (c *testCluster) reader(boot uint64) *Reader {
 func (c *testCluster) lister(boot uint64) *Lister {
 	return c.listerOf(NewCluster(ClusterConfig{
 		ID: c.ID(boot), Boot: boot, Partitions: partitions, Reader: c.reader(boot), Routes: c, Peers: c, PageBytes: c.pageBytes,
+		PartitionOf: c.placement,
 	}))
 }
 

@@ -98,7 +98,7 @@ var explanations = map[Reason]explanation{
 		"Raise --max-keys or --max-memory, and accept the gap."},
 	Full: {"was not counted, for lack of room for new keys: raise --max-keys or --max-memory",
 		"Raise --max-keys or --max-memory, and accept the gap."},
-	NotKept: {"was not kept, since keep_usage had passed or was not set on every node, a clock was wrong, or an edit changed the limit's kind, period or secret",
+	NotKept: {"was not kept, since keep_usage had passed or was not set on every node, a clock was wrong, or an edit changed the limit's kind, period, secret or colocate_with",
 		"Set keep_usage on every node, and accept the gap."},
 	Pending: {"has yet to reach its owner: export again",
 		"Repair the connections of the node, and wait."},

@@ -16,13 +16,14 @@ var ErrLost = errors.New("a failed node has keys that no other node has, and the
 // Keys passes the selected keys of a limit of any kind to visit, page by page, until that returns an error. A key may come twice.
 // If some owners could not be read, it visits all other keys, and then returns an error.
 func (l *Lister) Keys(ctx context.Context, limit string, only bucket.Selection, visit func(keys []string) error) error {
-	rule := l.config.Limits().Resolve(limit, "")
+	set := l.config.Limits()
+	rule := set.Resolve(limit, "")
 	if rule == nil {
 		return &node.UnknownLimitError{Name: limit}
 	}
 	f := Filter{bucket.UsageQuery{Name: limit, Only: only}, rule.Secret}
 	var missed error
-	for c, more := (cursor{}), true; more; {
+	for c, more := (cursor{ColocateWith: set.ColocateWith(limit)}), true; more; {
 		var p Page
 		var err error
 		if p, more, err = l.config.Source.read(ctx, f, &c); err != nil {

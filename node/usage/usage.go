@@ -116,6 +116,11 @@ func (l *Lister) Page(ctx context.Context, q Query) (Page, error) {
 			intervals = append(intervals, in)
 		}
 	}
+	// Running nodes record an interval for a move, which an operator can accept. A move in a full restart has none.
+	isRecorded := slices.ContainsFunc(intervals, func(in Interval) bool { return in.Reason == NotKept && c.Window.overlaps(in) })
+	if c.Moved && !isRecorded {
+		p.Gaps = AddGap(p.Gaps, moved())
+	}
 	p.addIntervals(intervals, c.Window, l.config.Now().UnixNano(), l.explain)
 	if c.Incomplete && len(p.Gaps) == 0 {
 		p.Gaps = []Gap{{Reason: EarlierPage, Message: "an earlier page was incomplete"}}
@@ -197,10 +202,11 @@ func (l *Lister) open(set *limits.Set, f Filter, q Query) (cursor, []Gap, error)
 		return cursor{}, nil, fmt.Errorf("period: limit %q does not keep its previous period: expected current, or a limit with keep_usage", f.Name)
 	}
 	w, kept := windowOf(quotas, f.UsageQuery, l.config.Now())
+	c := cursor{Window: w, ColocateWith: set.ColocateWith(f.Name)}
 	if !kept {
-		return cursor{Window: w}, []Gap{notKept()}, nil
+		return c, []Gap{notKept()}, nil
 	}
-	return cursor{Window: w}, nil, nil
+	return c, nil, nil
 }
 
 // addBegins completes rows that lack the begin of their period. Redis does not store it for a plain quota.

@@ -170,6 +170,7 @@ func (b *clusterBackend) newUsageLister(c usage.Config) (*usage.Lister, peer.Usa
 	})
 	c.Source = usage.NewCluster(usage.ClusterConfig{
 		ID: n.config.ID, Boot: b.incarnation, Partitions: ring.Partitions, Reader: reader, Routes: b.Keeper, Peers: n.pool,
+		PartitionOf: ring.Partition,
 	})
 	c.Gaps = b.usageGaps
 	c.Accept = b.AcceptGap
