@@ -54,17 +54,27 @@ func applyLimits(c *cobra.Command, p *adminPort, file string, prune bool) error 
 		Limits []admin.Limit
 		editNotes
 	}
+	p.expectKnownFields()
 	answer, err := p.read(c.Context(), http.MethodPut, fmt.Sprintf("%s?prune=%t", limitsPath, prune), data, &after,
 		func() bool { return after.Limits != nil })
 	if err != nil {
 		return p.explainOldNode(err)
 	}
+	said := slices.Clone(set.Warnings())
 	for _, l := range after.Limits {
 		at, existed := slices.BinarySearchFunc(before.Limits, l.Name, func(l admin.Limit, name string) int { return strings.Compare(l.Name, name) })
 		if existed {
 			for _, w := range editWarnings(&before.Limits[at], &l) {
 				warn(c, "%s: %s: %s", l.Name, w.Field, w.Message)
+				said = append(said, w)
 			}
+		}
+	}
+	// Only the node knows its backend, and the limits that are not in the file.
+	for _, text := range after.Warnings {
+		isSaid := func(w limits.Fault) bool { return strings.HasSuffix(text, w.Message) }
+		if text != p.warning && !slices.ContainsFunc(said, isSaid) {
+			warn(c, "%s", text)
 		}
 	}
 	text := after.droppedLines() + changes(before.Limits, after.Limits)

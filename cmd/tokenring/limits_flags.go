@@ -147,7 +147,7 @@ func (ff *fieldFlags) validate() error {
 			return fmt.Errorf("--%s is not valid JSON: expected %s", f.Flag(), strings.ReplaceAll(f.Usage, "`", ""))
 		case f.Name == "concurrent" && **v.Number < 1:
 			return errors.New("--concurrent: expected at least 1; to deny everything, use --burst 0")
-		case (f.Name == "max_wait" || f.Name == "lockout") && (**v.Text == "0" || **v.Text == "0s"):
+		case slices.Contains(optionalDurations, f.Name) && (**v.Text == "0" || **v.Text == "0s"):
 			return fmt.Errorf("--%[1]s %[2]s would have no effect: %[3]s, or remove it with --unset %[1]s", f.Flag(), **v.Text, f.Allowed)
 		case !ff.selectsKind(f):
 		case ff.assignsPlan():
@@ -160,6 +160,9 @@ func (ff *fieldFlags) validate() error {
 	}
 	return nil
 }
+
+// optionalDurations are the fields for which users may write 0 to mean none.
+var optionalDurations = []string{"max_wait", "lockout", "max_pause"}
 
 var scopeNouns = map[limits.Scope]string{limits.InLimit: "a limit", limits.InOverride: "an override", limits.InPlan: "a plan"}
 

@@ -4,9 +4,12 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/tokenring/tokenring/node/limits"
 )
 
 // retryFor is how long a command starts anew while other edits keep overtaking it.
@@ -37,4 +40,13 @@ func (p *adminPort) expectUnchanged(exists bool) {
 	} else if p.etag != "" {
 		p.condition = http.Header{"If-Match": {p.etag}}
 	}
+}
+
+// expectKnownFields makes the next edit fail if it would remove a field that this command does not know, because the
+// node is newer. Without the header, nodes take the command for that of v0.4.0.
+func (p *adminPort) expectKnownFields() {
+	if p.condition == nil {
+		p.condition = http.Header{}
+	}
+	p.condition.Set("X-RateLimit-Known-Fields", strings.Join(limits.FieldNames(anyScope), ","))
 }

@@ -31,8 +31,8 @@ override for one key. Fields that you omit keep their values, and --unset
 removes them.
 
 A limit has one of --rate, --quota, --window, --concurrent and --unlimited.
-Setting one removes the fields of the others. It keeps --max-wait and --lockout,
-so --unset those that the new kind cannot have.
+Setting one removes the fields of the others. It keeps --max-wait, --lockout
+and --max-pause, so --unset those that the new kind cannot have.
 
 If the burst equals the count of the current rate, it follows a new --rate:
 10/s with burst 10 becomes 20/s with burst 20. Any other burst is kept.
@@ -57,6 +57,8 @@ that have no effect cause a warning on stderr.`,
   tokenring limits set free --quota 10k/day --timezone Europe/Berlin
   tokenring limits set reports --concurrent 4 --hold 10m
   tokenring limits set vendor --rate 50/s --burst 1 --max-wait 5s
+  tokenring limits set tokens --rate 200k/m --max-wait 1m --max-pause 10m
+  tokenring limits set calls --rate 500/m --max-wait 1m --colocate-with tokens
   tokenring limits set login --window 5/15m --lockout 30m
   tokenring limits set saas --quota 1000/month --anchor-day 1 --keep-usage 7d
   tokenring limits set saas --plan pro --quota 200000/month
@@ -71,6 +73,7 @@ that have no effect cause a warning on stderr.`,
 	}, func(c *cobra.Command, p *adminPort, args []string) error { return e.run(c, p, args[0]) })
 	c.Flags().StringVar(&e.key, "key", "", "set the override for this `key` instead of the limit")
 	e.addTo(c)
+	_ = c.RegisterFlagCompletionFunc("colocate-with", limitNames) // fails only if the flag does not exist, or has values already
 	completePlans(c)
 	// These flags accept more than their fields.
 	c.Flag("plan").Usage = "`name` of the plan to change, or with --key of the plan to assign"
@@ -105,12 +108,21 @@ func (e *edit) attempt(c *cobra.Command, p *adminPort, name string) error {
 	if err != nil {
 		return err
 	}
-	var now admin.Limit
-	answer, err := p.put(c, name, "", wanted, &now, func() bool { return now.Origin != "" })
+	var response struct {
+		admin.Limit
+		editNotes
+	}
+	answer, err := p.put(c, name, "", wanted, &response, func() bool { return response.Origin != "" })
 	if err != nil {
 		return e.explainConflict(err, p, &old)
 	}
-	warnOfFields(c, append(wanted.Warnings(nil), editWarnings(&old, &now)...))
+	now := response.Limit
+	said := wanted.Warnings(nil)
+	if !isNew {
+		said = append(said, editWarnings(&old, &now)...)
+	}
+	warnOfFields(c, said)
+	p.passOnWarnings(c, response.editNotes, said)
 	was := &old
 	if isNew {
 		was = nil
@@ -250,6 +262,7 @@ func (p *adminPort) put(c *cobra.Command, name, key string, wanted limits.Spec, 
 	if err != nil {
 		return nil, fmt.Errorf("encode limit: %w", err)
 	}
+	p.expectKnownFields()
 	answer, err := p.read(c.Context(), http.MethodPut, path, body, now, filled)
 	return answer, p.explainOldNode(err)
 }

@@ -51,11 +51,11 @@ func valueSchema(f *limits.Field) object {
 	return map[string]object{
 		"rate":  {"type": []string{"string", "integer"}, "minimum": 0, "maximum": 0, "pattern": "^0$|" + ratio},
 		"quota": matching(ratio), "window": matching(ratio),
-		"hold": duration, "max_wait": duration, "lockout": duration, "keep_usage": duration,
+		"hold": duration, "max_wait": duration, "lockout": duration, "max_pause": duration, "keep_usage": duration,
 		"timezone":  matching(`^[A-Za-z]`),
 		"identify":  matching(`^\s*(` + anyCase("ip") + "|" + header + `)\s*$`),
 		"plan_from": matching(`^\s*` + header + `\s*$`),
-		"plan":      nameSchema,
+		"plan":      nameSchema, "colocate_with": nameSchema,
 		"plans":     {"type": []string{"object", "null"}, "propertyNames": nameSchema, "additionalProperties": object{"$ref": "#/definitions/plan"}},
 		"notify_at": {"type": []string{"array", "string", "integer", "null"}, "pattern": `^[\s\[]*[0-9]`, "items": object{"type": []string{"integer", "string"}}},
 		"expires":   matching(`[0-9]{4}`),
@@ -126,7 +126,7 @@ func schemaChecker(t *testing.T) func(string) error {
 func TestSchemaAgreesWithTheParser(t *testing.T) {
 	alloc.SkipUnderRace(t)
 	values := strings.Split(`0|5|17|5.0|"5"|10k|"10,000"|true|"false"|yes|Off|null|[]|{}|5/s|"5 PER 15 min"|1.5k/Month|100/month|60s|1h 30m|PT15M|"0:30:00"|.5h|`+
-		`1 month|UTC|Europe/Berlin|DENY|local|IP|"header: X-A"|pro|2127-03-01|"2127-03-01 12:00:00+00"|"Sat, 01 Mar 2127 12:00:00 GMT"|[80, 100]|["80%"]|"80,100"|{pro: {quota: 5/month}}|{plan: pro}|{burst: 0}`, "|")
+		`1 month|UTC|Europe/Berlin|DENY|local|IP|"header: X-A"|pro|default|2127-03-01|"2127-03-01 12:00:00+00"|"Sat, 01 Mar 2127 12:00:00 GMT"|[80, 100]|["80%"]|"80,100"|{pro: {quota: 5/month}}|{plan: pro}|{burst: 0}`, "|")
 	const billed = "{name: a, quota: 1/month, anchor_day: 1, plans: {pro: {unlimited: true}}"
 	places := map[string][]string{
 		"limit": {"{name: a, %s}", "{name: a, rate: 1/s, %s}", billed + ", %s}", "{name: a, quota: 1/month, %s}", "{name: a, concurrent: 1, %s}"},

@@ -129,10 +129,8 @@ func (h limitHandlers) put(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		body, err = readLimits(w, r)
 	}
-	if err == nil && fromOldLimitsSet(r, body) {
-		err = wouldDropFields(h.registry.Set(), id)
-	} else if err == nil && id.Key == "" {
-		err = wouldDropThresholds(r, h.registry.Set(), id)
+	if err == nil {
+		err = senderOfSet(r, body).checkSet(h.registry.Set(), id)
 	}
 	var result editResult
 	switch editor := h.editor(r, id, &result); {
@@ -180,8 +178,8 @@ func (h limitHandlers) showDeleted(w http.ResponseWriter, id limits.ID, result e
 // prune=true it also deletes those that the file lacks.
 func (h limitHandlers) apply(w http.ResponseWriter, r *http.Request) {
 	body, prune, err := fileOf(w, r)
-	if err == nil && sendsYAMLAsJSON(r, body) {
-		err = applyWouldDropFields(h.registry, body, prune)
+	if err == nil {
+		err = senderOfApply(r, body).checkApply(h.registry, body, prune)
 	}
 	var result editResult
 	if err == nil {

@@ -22,21 +22,23 @@ type Limits struct {
 
 // A Limit is one limit with its overrides.
 type Limit struct {
-	Name      string `json:"name" yaml:"name"`
-	Terms     `yaml:",inline"`
-	OnFailure string          `json:"on_failure,omitempty" yaml:"on_failure,omitempty"`
-	Identify  string          `json:"identify,omitempty" yaml:"identify,omitempty"`
-	Secret    bool            `json:"secret,omitempty" yaml:"secret,omitempty"`
-	Shadow    bool            `json:"shadow,omitempty" yaml:"shadow,omitempty"`
-	MaxWait   string          `json:"max_wait,omitempty" yaml:"max_wait,omitempty"`
-	Lockout   string          `json:"lockout,omitempty" yaml:"lockout,omitempty"`
-	Plans     map[string]Plan `json:"plans,omitempty" yaml:"plans,omitempty"`
-	PlanFrom  string          `json:"plan_from,omitempty" yaml:"plan_from,omitempty"`
-	KeepUsage string          `json:"keep_usage,omitempty" yaml:"keep_usage,omitempty"`
-	NotifyAt  []int           `json:"notify_at,omitempty" yaml:"notify_at,omitempty,flow"`
-	Overrides []Override      `json:"overrides,omitempty" yaml:"overrides,omitempty"`
-	Bans      []Layer         `json:"bans,omitempty" yaml:"-"`
-	Grants    []Layer         `json:"grants,omitempty" yaml:"-"`
+	Name         string `json:"name" yaml:"name"`
+	Terms        `yaml:",inline"`
+	OnFailure    string          `json:"on_failure,omitempty" yaml:"on_failure,omitempty"`
+	Identify     string          `json:"identify,omitempty" yaml:"identify,omitempty"`
+	Secret       bool            `json:"secret,omitempty" yaml:"secret,omitempty"`
+	Shadow       bool            `json:"shadow,omitempty" yaml:"shadow,omitempty"`
+	MaxWait      string          `json:"max_wait,omitempty" yaml:"max_wait,omitempty"`
+	Lockout      string          `json:"lockout,omitempty" yaml:"lockout,omitempty"`
+	MaxPause     string          `json:"max_pause,omitempty" yaml:"max_pause,omitempty"`
+	ColocateWith string          `json:"colocate_with,omitempty" yaml:"colocate_with,omitempty"`
+	Plans        map[string]Plan `json:"plans,omitempty" yaml:"plans,omitempty"`
+	PlanFrom     string          `json:"plan_from,omitempty" yaml:"plan_from,omitempty"`
+	KeepUsage    string          `json:"keep_usage,omitempty" yaml:"keep_usage,omitempty"`
+	NotifyAt     []int           `json:"notify_at,omitempty" yaml:"notify_at,omitempty,flow"`
+	Overrides    []Override      `json:"overrides,omitempty" yaml:"overrides,omitempty"`
+	Bans         []Layer         `json:"bans,omitempty" yaml:"-"`
+	Grants       []Layer         `json:"grants,omitempty" yaml:"-"`
 }
 
 // A Layer is a ban, or a grant of extra quota, for a key or a network.
@@ -193,6 +195,8 @@ func limitOf(e *limits.Entry) Limit {
 	l.KeepUsage = extra.KeepUsage
 	l.MaxWait = extra.MaxWait
 	l.Lockout = extra.Lockout
+	l.MaxPause = extra.MaxPause
+	l.ColocateWith = extra.ColocateWith
 	if extra.PlanFrom != "" {
 		l.PlanFrom = "header:" + extra.PlanFrom
 	}

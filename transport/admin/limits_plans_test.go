@@ -180,3 +180,33 @@ func TestOverviewAddsUpLimitsOfOneCheck(t *testing.T) {
 		}
 	}
 }
+
+// The CLIs of v0.3.0 and v0.4.0 name only themselves, and later ones also the fields that they know.
+func TestLaterCLIsDropNoFields(t *testing.T) {
+	const file = "limits: [{name: a, quota: 5/day, notify_at: [80], max_pause: 1m, colocate_with: default}]"
+	knowing := func(fields string) http.Header {
+		return http.Header{"User-Agent": {"tokenring"}, "If-Match": {"*"}, "X-Ratelimit-Known-Fields": {fields}}
+	}
+	v3, v4 := http.Header{"User-Agent": {"tokenring"}}, http.Header{"User-Agent": {"tokenring"}, "If-Match": {"*"}}
+	for _, c := range []struct {
+		path, body string
+		header     http.Header
+		lost       string
+	}{
+		{"/a", `{"quota":"6/day"}`, v3, "notify_at, max_pause, colocate_with"},
+		{"/a", `{"quota":"6/day"}`, v4, "max_pause, colocate_with"},
+		{"/a", `{"quota":"6/day"}`, knowing("quota,notify_at,max_pause"), "colocate_with"},
+		{"/a", `{"quota":"6/day"}`, knowing("quota,notify_at,max_pause,colocate_with"), ""},
+		{"/a/overrides?key=k", `{"quota":"6/day"}`, v3, ""},
+		{"", "limits: [{name: a, quota: 6/day}]", v3, `max_pause, colocate_with in limit \"a\"`},
+		{"", "limits: [{name: b, quota: 6/day}]", v3, ""},
+		{"", "limits: [{name: a, quota: 6/day}]", knowing("quota,notify_at,max_pause,colocate_with"), ""},
+	} {
+		a := newAudited(t, slog.LevelInfo, file)
+		before := a.limits.Set()
+		_, got := a.request("PUT", "/v1/limits"+c.path, c.body, c.header)
+		if refused := c.lost != ""; (a.limits.Set() == before) != refused || strings.Contains(got, "would remove "+c.lost+", so") != refused {
+			t.Errorf("%s %q with %v: %s, expected a refusal for %q", c.path, c.body, c.header, got, c.lost)
+		}
+	}
+}

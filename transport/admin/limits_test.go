@@ -76,7 +76,7 @@ func TestLimitsAndKeys(t *testing.T) {
 		{"PUT", "/v1/limits/default", "\n", 400, `{"error":{"code":"invalid_argument","message":"the body is empty: expected JSON such as {\"rate\":\"10/s\",\"burst\":20}"}}`},
 		{"PUT", "/v1/limits/default", strings.Repeat(" ", maxLimitsBody+1), 413, `{"error":{"code":"body_too_large","message":"the body is too large: expected at most 16777216 bytes"}}`},
 		{"PUT", "/v1/limits/default", "{" + strings.Repeat("[],", 23) + "}", 400, `{"error":{"code":"invalid_argument","message":"` +
-			strings.Repeat("is not a field: expected name, rate, burst, quota, timezone, concurrent, hold, window, unlimited, on_failure, identify, secret, shadow, max_wait, lockout, plans, plan_from, anchor_day, keep_usage, notify_at, overrides; ", 20) + `and 4 more"}}`},
+			strings.Repeat("is not a field: expected name, rate, burst, quota, timezone, concurrent, hold, window, unlimited, on_failure, identify, secret, shadow, max_wait, lockout, max_pause, colocate_with, plans, plan_from, anchor_day, keep_usage, notify_at, overrides; ", 20) + `and 4 more"}}`},
 		{"DELETE", "/v1/limits", "", 405, `{"error":{"code":"method_not_allowed","message":"DELETE is not allowed here, but GET, HEAD, PUT"}}`},
 	} {
 		w := httptest.NewRecorder()

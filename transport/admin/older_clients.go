@@ -20,15 +20,13 @@ func sendsYAMLAsJSON(r *http.Request, body []byte) bool {
 	return strings.HasPrefix(r.UserAgent(), "Go-http-client/") && r.Header.Get("Content-Type") == "application/json" && !json.Valid(body)
 }
 
-// fromOldLimitsSet reports whether a PUT comes from "tokenring limits set" of v0.1.0 or v0.2.0, whose YAML body begins
-// with the name or the key.
-func fromOldLimitsSet(r *http.Request, body []byte) bool {
-	return sendsYAMLAsJSON(r, body) && (bytes.HasPrefix(body, []byte("name: ")) || bytes.HasPrefix(body, []byte("key: ")))
-}
+// knownFieldsHeader lists the fields of limits that the sender of an edit knows, separated by commas. The CLI sends it
+// since the release after v0.4.0.
+const knownFieldsHeader = "X-RateLimit-Known-Fields"
 
-// fieldsUnknownToOldCLI returns the names of the fields that are set in e, and that the CLI of v0.1.0 or v0.2.0 does
-// not know. The entry may be nil.
-func fieldsUnknownToOldCLI(e *limits.Entry) (names []string) {
+// newerFieldsOf returns the names of the fields that are set in e, and that the CLI of v0.1.0 or v0.2.0 does not know.
+// The entry may be nil.
+func newerFieldsOf(e *limits.Entry) (names []string) {
 	if e == nil {
 		return nil
 	}
@@ -40,7 +38,7 @@ func fieldsUnknownToOldCLI(e *limits.Entry) (names []string) {
 		{"window", e.Window != ""}, {"secret", e.Secret}, {"max_wait", extra.MaxWait != ""}, {"lockout", extra.Lockout != ""},
 		{"plans", extra.Plans != ""}, {"plan_from", extra.PlanFrom != ""}, {"plan", extra.Plan != ""},
 		{"anchor_day", extra.AnchorDay != 0}, {"keep_usage", extra.KeepUsage != ""}, {"expires", extra.Expires != ""},
-		{"notify_at", extra.NotifyAt != ""},
+		{"notify_at", extra.NotifyAt != ""}, {"max_pause", extra.MaxPause != ""}, {"colocate_with", extra.ColocateWith != ""},
 	} {
 		if f.has {
 			names = append(names, f.name)
@@ -49,44 +47,87 @@ func fieldsUnknownToOldCLI(e *limits.Entry) (names []string) {
 	return names
 }
 
-// wouldDropFields returns an error if a limit or an override has fields that the CLI of v0.1.0 or v0.2.0 does not know.
-// That CLI would write the entry back without them, which could remove every customer's plan, or make a temporary block
-// permanent.
-func wouldDropFields(set *limits.Set, id limits.ID) error {
-	return dropError("set", fieldsUnknownToOldCLI(set.Find(set.Locate(id))), "")
+// A sender describes the client that has sent an edit. The zero value stands for one that knows all fields.
+type sender struct {
+	unknown []string // the fields that it would drop
+	isYAML  bool     // it was recognized only by its YAML body, so it may be another Go program
 }
 
-// wouldDropThresholds returns an error if the CLI of v0.3.0 edits a limit that has notify_at (the usage thresholds of a
-// quota). That is the only field which this CLI does not know, and would drop. Later CLIs are recognized by their
-// If-Match or If-None-Match header.
-func wouldDropThresholds(r *http.Request, set *limits.Set, id limits.ID) error {
-	e := set.Find(id)
-	fromOldCLI := r.UserAgent() == "tokenring" && rejectPreconditions(r) == nil
-	hasThresholds := e != nil && e.Extras.Terms().NotifyAt != ""
-	if fromOldCLI && hasThresholds {
-		return dropError("set", []string{"notify_at"}, "")
+// senderOfApply recognizes the sender of a limits file.
+func senderOfApply(r *http.Request, body []byte) sender {
+	if sendsYAMLAsJSON(r, body) {
+		return sender{unknown: allFields(), isYAML: true}
 	}
-	return nil
+	return namedSender(r)
 }
 
-// applyWouldDropFields returns an error if applying a limits file would remove fields that the CLI of v0.1.0 or v0.2.0
-// does not know. That CLI may have exported the file without them.
-func applyWouldDropFields(registry *limits.Registry, file []byte, prune bool) error {
+// senderOfSet recognizes the sender of one limit or override.
+func senderOfSet(r *http.Request, body []byte) sender {
+	// The YAML body of "tokenring limits set" in v0.1.0 and v0.2.0 begins with the name or the key.
+	beginsWithID := bytes.HasPrefix(body, []byte("name: ")) || bytes.HasPrefix(body, []byte("key: "))
+	if sendsYAMLAsJSON(r, body) && beginsWithID {
+		return sender{unknown: allFields(), isYAML: true}
+	}
+	s := namedSender(r)
+	if r.UserAgent() == "tokenring" && rejectPreconditions(r) == nil { // v0.3.0: later CLIs send If-Match or If-None-Match
+		s.unknown = append(s.unknown, "notify_at")
+	}
+	return s
+}
+
+// namedSender recognizes the CLI of v0.3.0 or later by its headers.
+func namedSender(r *http.Request) sender {
+	if list := r.Header.Get(knownFieldsHeader); list != "" {
+		known := strings.Split(list, ",")
+		return sender{unknown: slices.DeleteFunc(allFields(), func(name string) bool { return slices.Contains(known, name) })}
+	}
+	if r.UserAgent() == "tokenring" {
+		return sender{unknown: []string{"max_pause", "colocate_with"}}
+	}
+	return sender{}
+}
+
+func allFields() []string { return limits.FieldNames(limits.InLimit | limits.InOverride) }
+
+// drops returns the names of the fields that are set in e, and that the sender does not know. The entry may be nil.
+func (s sender) drops(e *limits.Entry) []string {
+	return slices.DeleteFunc(newerFieldsOf(e), func(name string) bool { return !slices.Contains(s.unknown, name) })
+}
+
+// checkSet returns an error if a limit or an override has fields that the sender does not know. It would write the
+// entry back without them, which could remove every customer's plan, or make a temporary block permanent.
+func (s sender) checkSet(set *limits.Set, id limits.ID) error {
+	if len(s.unknown) == 0 {
+		return nil
+	}
+	return s.dropError("set", s.drops(set.Find(set.Locate(id))), "")
+}
+
+// checkApply returns an error if applying a limits file would remove fields that the sender does not know. It may have
+// exported the file without them.
+func (s sender) checkApply(registry *limits.Registry, file []byte, prune bool) error {
+	if len(s.unknown) == 0 {
+		return nil
+	}
 	changes, _ := registry.Preview(file, prune) // an error can be ignored, since the caller's Apply then fails with it
 	for _, c := range changes {
-		kept := fieldsUnknownToOldCLI(c.After)
-		lost := slices.DeleteFunc(fieldsUnknownToOldCLI(c.Before), func(name string) bool { return slices.Contains(kept, name) })
+		kept := s.drops(c.After)
+		lost := slices.DeleteFunc(s.drops(c.Before), func(name string) bool { return slices.Contains(kept, name) })
 		if c.After != nil && len(lost) > 0 {
-			return dropError("apply", lost, fmt.Sprintf(" in limit %q", c.Limit))
+			return s.dropError("apply", lost, fmt.Sprintf(" in limit %q", c.Limit))
 		}
 	}
 	return nil
 }
 
-func dropError(command string, lost []string, where string) error {
+func (s sender) dropError(command string, lost []string, where string) error {
 	if len(lost) == 0 {
 		return nil
 	}
-	return fmt.Errorf("this version of tokenring limits %s would remove %s%s, so nothing was changed: upgrade the CLI, or send the body as JSON",
-		command, strings.Join(lost, ", "), where)
+	advice := "upgrade the CLI"
+	if s.isYAML {
+		advice += ", or send the body as JSON"
+	}
+	return fmt.Errorf("this version of tokenring limits %s would remove %s%s, so nothing was changed: %s",
+		command, strings.Join(lost, ", "), where, advice)
 }
