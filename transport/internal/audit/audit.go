@@ -145,13 +145,22 @@ func usage(a *node.Answer) string {
 	case a.Unlimited:
 		return "unlimited"
 	case a.LockedFor > 0 && a.Kind == node.Quota:
-		return fmt.Sprintf("used %d of %d, locked out for %v", a.Used, a.Burst, a.LockedFor.Round(time.Millisecond))
+		return fmt.Sprintf("used %d of %d, %s", a.Used, a.Burst, describeLock(a))
 	case a.LockedFor > 0: // Remaining is 0, even if the bucket has refilled
-		return fmt.Sprint("locked out for ", a.LockedFor.Round(time.Millisecond))
+		return describeLock(a)
 	case a.Limit == node.InlineLimit: // the request does not have the parameters of the bucket
 		return "full in " + a.ResetAfter.Round(time.Millisecond).String()
 	}
 	return fmt.Sprintf("used %d of %d", max(a.Used, a.Burst-a.Remaining), a.Burst)
+}
+
+// describeLock says for how long a key is locked out or paused.
+func describeLock(a *node.Answer) string {
+	left := a.LockedFor.Round(time.Millisecond).String()
+	if a.Paused {
+		return "paused for " + left
+	}
+	return "locked out for " + left
 }
 
 // GapAccepted records that an operator has accepted a gap in usage reports, which has a cause such as "lost".

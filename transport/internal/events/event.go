@@ -1,9 +1,10 @@
-// Package events records denials, lockouts and crossed thresholds, and reads them from all nodes as one feed.
+// Package events records denials, lockouts, pauses and crossed thresholds, and reads them from all nodes as one feed.
 //
 //	node.Observer ── record.go ──> store.go ── read.go ──> survey ──> feed.go ──> GET /v1/events
 //
 // The node that has answered a check records it, so Redis mode works alike. The owner's response tells which one check has begun a
-// lock, and package node lets one node report each threshold. So each is recorded once, although nodes do not compare their events.
+// lockout or a pause, and package node lets one node report each threshold. So each is recorded once, although nodes do not compare
+// their events.
 //
 // Each node numbers its events, and a cursor has the last number that its consumer has got from each run of each node. Clocks
 // play no part in that, and the events of a node that has just joined are read from its first one.
@@ -26,16 +27,17 @@ type Type string
 const (
 	Denied    Type = "denied"
 	Locked    Type = "locked"
+	Paused    Type = "paused"
 	Threshold Type = "threshold"
 )
 
-var types = [...]Type{Denied, Locked, Threshold}
+var types = [...]Type{Denied, Locked, Paused, Threshold}
 
 // ParseType reads the name of a type.
 func ParseType(s string) (Type, error) {
 	s = strings.ToLower(s)
 	if !slices.Contains(types[:], Type(s)) {
-		return "", fmt.Errorf("%.40q is not a type of event: expected denied, locked or threshold", s)
+		return "", fmt.Errorf("%.40q is not a type of event: expected denied, locked, paused or threshold", s)
 	}
 	return Type(s), nil
 }
@@ -47,9 +49,12 @@ const (
 	banned
 	tooLarge
 	degraded
+	paused
 )
 
-var reasons = [...]string{exhausted: "exhausted", lockedOut: "locked", banned: "banned", tooLarge: "too_large", degraded: "degraded"}
+var reasons = [...]string{
+	exhausted: "exhausted", lockedOut: "locked", banned: "banned", tooLarge: "too_large", degraded: "degraded", paused: "paused",
+}
 
 // An Event is one entry of the feed. Its JSON is that of the admin API, of the peer protocol and of the data directory.
 type Event struct {
@@ -70,7 +75,7 @@ type Event struct {
 	Burst      *int64    `json:"burst,omitempty"`      // as in the response to the check
 	Parameters string    `json:"parameters,omitempty"` // such as "rate 10/s, burst 20"
 
-	Until time.Time `json:"until,omitzero"` // the end of a lock
+	Until time.Time `json:"until,omitzero"` // the end of a lockout, or that which a pause had when it began
 
 	// Of thresholds:
 	Percent int    `json:"percent,omitempty"`
@@ -115,7 +120,7 @@ func (r *record) event(s *stream) Event {
 		e.Cost = r.amount
 		e.Burst = new(r.burst)
 		e.Parameters = r.text
-	case Locked:
+	case Locked, Paused:
 		e.Until = timeOf(r.amount)
 	case Threshold:
 		e.Percent = int(r.percent)
@@ -139,7 +144,7 @@ func recordOf(e *Event) *record {
 		if e.Burst != nil {
 			r.burst = *e.Burst
 		}
-	case Locked:
+	case Locked, Paused:
 		r.amount = e.Until.UnixMilli()
 	case Threshold:
 		r.percent = int16(e.Percent)

@@ -61,6 +61,8 @@ func reasonOf(c *node.Check, a *node.Answer) uint8 {
 		return banned
 	case a.Degraded:
 		return degraded
+	case a.Paused:
+		return paused
 	case a.LockedFor > 0:
 		return lockedOut
 	case a.Burst > 0 && c.Cost > a.Burst && !c.Charge:
@@ -175,11 +177,16 @@ func inlineParameters(l bucket.Limit) string {
 	return fmt.Sprintf("rate %d/%v, burst %d", tokens, per, l.Burst())
 }
 
-// Decided records the lock that a take has begun.
+// Decided records the lockout or the pause that a take has begun. In shadow mode, neither denies anybody.
 func (l *Log) Decided(rule *limits.Rule, plan string, t *bucket.Take, o *bucket.Outcome) {
-	if o.LockBegan && !rule.Shadow {
-		l.add(rule.Name, Locked, &record{key: t.Key, plan: plan, amount: time.Now().Add(o.LockedFor).UnixMilli()})
+	if !o.LockBegan || rule.Shadow {
+		return
 	}
+	kind := Locked
+	if o.Paused {
+		kind = Paused
+	}
+	l.add(rule.Name, kind, &record{key: t.Key, plan: plan, amount: time.Now().Add(o.LockedFor).UnixMilli()})
 }
 
 // Reached records a threshold.
@@ -187,7 +194,7 @@ func (l *Log) Reached(limit, key, plan string, percent int, quota int64, usage b
 	l.add(limit, Threshold, &record{key: key, plan: plan, percent: int16(percent), amount: usage.Used, burst: quota, text: usage.Period.String()})
 }
 
-// add records a lock or a threshold. It is logged even if it is not kept.
+// add records a lockout, a pause or a threshold. It is logged even if it is not kept.
 func (l *Log) add(limit string, kind Type, r *record) {
 	l.mu.Lock()
 	st := l.store.stream(limit, kind)
@@ -221,7 +228,7 @@ func (l *Log) log(e *Event) {
 	switch e.Type {
 	case Denied:
 		fields = append(fields, "reason", e.Reason, "shadow", *e.Shadow, "cost", e.Cost, "parameters", e.Parameters)
-	case Locked:
+	case Locked, Paused:
 		fields = append(fields, "until", e.Until)
 	case Threshold:
 		fields = append(fields, "percent", e.Percent, "used", e.Used, "quota", e.Quota, "period", e.Period)

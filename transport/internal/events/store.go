@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// This file bounds the memory of events. Each type has a fixed part of it, so denials never displace lockouts or thresholds.
+// This file bounds the memory of events. Each type has a fixed part of it, so denials never displace the other types.
 //
 // Within a type, the records of one limit and one minute form a group. If there is no room, the largest group loses its newest
 // records. A flood is the largest group, so it only loses its own keys. Once a group has had to refuse a record, it counts as
@@ -86,10 +86,13 @@ func newStore(budget int64) *store {
 	return s
 }
 
+// sixteenths has the part of the memory that each of types gets. Pauses need little, since only trusted callers cause them.
+var sixteenths = [len(types)]int64{8, 3, 1, 4}
+
 func (s *store) setBudget(bytes int64) {
-	for i, share := range [...]int64{2, 4, 4} {
+	for i, share := range sixteenths {
 		p := &s.pools[i]
-		for p.budget = bytes / share; p.bytes > p.budget; {
+		for p.budget = bytes * share / 16; p.bytes > p.budget; {
 			s.evict(p.victim())
 		}
 	}

@@ -33,6 +33,7 @@ const (
 	shadowDeniedKey = attribute.Key("tokenring.shadow_denied")
 	waitKey         = attribute.Key("tokenring.wait_ms")
 	lockedKey       = attribute.Key("tokenring.locked")
+	pausedKey       = attribute.Key("tokenring.paused")
 	dryRunKey       = attribute.Key("tokenring.dry_run")
 	errorKey        = attribute.Key("tokenring.error")
 	checksKey       = attribute.Key("tokenring.batch.size")
@@ -69,6 +70,7 @@ type Span struct {
 	degraded     bool
 	shadowDenied bool
 	locked       bool
+	paused       bool
 	dryRun       bool
 	wait         time.Duration // the longest
 }
@@ -86,7 +88,8 @@ func (s *Span) Decided(checks []node.Check, answers []node.Answer) {
 		res, parts := request.FirstResponse(rest, answers)
 		decisive := max(slices.IndexFunc(answers[:parts], func(a node.Answer) bool { return !a.Allowed }), 0)
 		for i := range parts {
-			s.dryRun, s.locked = s.dryRun || checks[i].DryCost > 0, s.locked || answers[i].LockedFor > 0
+			s.dryRun = s.dryRun || checks[i].DryCost > 0
+			s.addLock(&answers[i])
 			if res.Err != nil {
 				s.addLimit(&checks[i], res.Answer) // the other limits may not have been looked up
 			} else {
@@ -95,6 +98,16 @@ func (s *Span) Decided(checks []node.Check, answers []node.Answer) {
 		}
 		s.addCheck(&checks[decisive], &res)
 		checks, answers = checks[parts:], answers[parts:]
+	}
+}
+
+// addLock records that the key of an answer is locked out or paused. A paused key may still be allowed, with a wait.
+func (s *Span) addLock(a *node.Answer) {
+	switch {
+	case a.Paused:
+		s.paused = s.paused || !a.Shadow
+	case a.LockedFor > 0:
+		s.locked = true
 	}
 }
 
@@ -262,6 +275,9 @@ func (s *Span) attributes() []attribute.KeyValue {
 	}
 	if s.locked {
 		attrs = append(attrs, lockedKey.Bool(true))
+	}
+	if s.paused {
+		attrs = append(attrs, pausedKey.Bool(true))
 	}
 	if s.dryRun {
 		attrs = append(attrs, dryRunKey.Bool(true))

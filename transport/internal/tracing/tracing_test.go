@@ -1,6 +1,7 @@
 package tracing
 
 import (
+	"slices"
 	"testing"
 
 	"google.golang.org/grpc/metadata"
@@ -30,5 +31,24 @@ func TestOffAllocatesNothing(t *testing.T) {
 		local.End()
 	}); n != 0 {
 		t.Errorf("%v allocations per call, want 0", n)
+	}
+}
+
+func TestPauseIsNoLockout(t *testing.T) {
+	for name, test := range map[string]struct {
+		answer         node.Answer
+		locked, paused bool
+	}{
+		"lockout":     {node.Answer{Decision: bucket.Decision{LockedFor: 1}}, true, false},
+		"pause":       {node.Answer{Decision: bucket.Decision{LockedFor: 1, Paused: true}}, false, true},
+		"reservation": {node.Answer{Decision: bucket.Decision{Allowed: true, Wait: 1, LockedFor: 1, Paused: true}}, false, true},
+		"shadow mode": {node.Answer{Decision: bucket.Decision{Allowed: true, LockedFor: 1, Paused: true}, Shadow: true}, false, false},
+	} {
+		var s Span
+		s.Decided([]node.Check{{Cost: 1}}, []node.Answer{test.answer})
+		all := s.attributes()
+		if slices.Contains(all, lockedKey.Bool(true)) != test.locked || slices.Contains(all, pausedKey.Bool(true)) != test.paused {
+			t.Errorf("%s: the attributes are %v", name, all)
+		}
 	}
 }

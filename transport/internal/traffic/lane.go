@@ -90,7 +90,7 @@ func (l *lane) addFirst(checks []node.Check, answers []node.Answer, now int64) (
 	for ; n < len(answers) && answers[n].Limit == in.name; n++ {
 		c, does := &checks[n], take
 		switch {
-		case answers[n].Err != nil, answers[n].BannedFor != 0:
+		case answers[n].Err != nil, answers[n].BannedFor != 0, isDeniedByPause(c, &answers[n]):
 			continue
 		case c.Cost > 0:
 			in.checks++

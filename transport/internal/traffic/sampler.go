@@ -90,8 +90,12 @@ func (s *Sampler) SetBytes(bytes int64) {
 func (s *Sampler) now() int64 { return time.Since(s.begin).Milliseconds() }
 
 // Answered samples takes and charges, both allowed and denied ones, and refunds. Banned keys are left out, since no
-// limit needs room for them.
+// limit needs room for them. So are checks that a pause has denied: no parameters would have allowed them, and their
+// callers repeat them after the pause.
 func (s *Sampler) Answered(checks []node.Check, answers []node.Answer) {
+	if isPausedMultiLimitCheck(checks, answers) {
+		return
+	}
 	l, now := s.nearby.Get().(*lane), s.now()
 	defer s.nearby.Put(l)
 	l.mu.Lock()
@@ -99,6 +103,23 @@ func (s *Sampler) Answered(checks []node.Check, answers []node.Answer) {
 	for done := 0; done < len(answers); {
 		done += l.addFirst(checks[done:], answers[done:], now)
 	}
+}
+
+// isDeniedByPause reports whether a pause has kept a check from taking its tokens. A charge is counted in any case.
+func isDeniedByPause(c *node.Check, a *node.Answer) bool { return a.Paused && !a.Allowed && !c.Charge }
+
+// isPausedMultiLimitCheck reports whether the checks are the parts of one check, of which a pause has denied any. The node
+// reports each multi-limit check in a call of its own.
+func isPausedMultiLimitCheck(checks []node.Check, answers []node.Answer) bool {
+	if len(checks) == 0 || !checks[0].Joint {
+		return false
+	}
+	for i := range answers {
+		if isDeniedByPause(&checks[i], &answers[i]) {
+			return true
+		}
+	}
+	return false
 }
 
 // Run moves the checks of each second to the history, until ctx ends.
