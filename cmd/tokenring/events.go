@@ -21,11 +21,11 @@ func newEvents() *cobra.Command {
 	var r eventReader
 	c := newAdminCommand(&cobra.Command{
 		Use:   "events [LIMIT [KEY]]",
-		Short: "List denials, lockouts and crossed thresholds",
-		Long: `List the denials, lockouts and crossed thresholds of all nodes, the oldest
-first. Nodes keep them for 24 hours, unless --events says otherwise. Each node
-folds repeated denials of a key into one event. For a secret limit, KEY is the
-key or its digest.
+		Short: "List denials, lockouts, pauses and crossed thresholds",
+		Long: `List the denials, lockouts, pauses and crossed thresholds of all nodes, the
+oldest first. Nodes keep them for 24 hours, unless --events says otherwise. Each
+node folds repeated denials of a key into one event. For a secret limit, KEY is
+the key or its digest.
 
 With -o json, the output is one object, as from GET /v1/events. With --follow it
 is one line of JSON for each event.`,
@@ -35,8 +35,8 @@ is one line of JSON for each event.`,
 		Annotations:       exits("0 complete, or --follow was interrupted; 1 error; 2 incomplete"),
 		ValidArgsFunction: offerLimit,
 	}, r.run)
-	c.Flags().StringSliceVar(&r.types, "type", nil, "only these `types`: denied, locked or threshold")
-	complete(c, "type", "denied", "locked", "threshold")
+	c.Flags().StringSliceVar(&r.types, "type", nil, "only these `types`: denied, locked, paused or threshold")
+	complete(c, "type", "denied", "locked", "paused", "threshold")
 	r.addTo(c, "only this `key`, in all limits unless one is named")
 	c.Flags().StringVar(&r.since, "since", "", "only events after this `time`, such as 2h, yesterday or 2027-03-01T09:00:00Z")
 	c.Flags().BoolVarP(&r.follow, "follow", "f", false, "keep printing new events until interrupted")

@@ -50,6 +50,8 @@ func (e *event) describe() string {
 	switch e.Type {
 	case "locked":
 		return "locked out until " + localTime(e.Until) + plan
+	case "paused":
+		return "paused until " + localTime(e.Until) + plan
 	case "threshold":
 		return fmt.Sprintf("reached %d%% of its quota, %d of %d used%s", e.Percent, e.Used, e.Quota, plan)
 	case "denied":

@@ -88,12 +88,12 @@ func newKeyShow() *cobra.Command {
 		Short:   "Show what a key has left, its rule and its recent events",
 		Long: `Show what a key has left, without consuming anything. Also show which rule,
 plan, grant or ban applies and where it came from, and the key's recent denials,
-lockouts and thresholds. A quota remembers the plan and the billing day of each
-key. For other limits, name the plan.
+lockouts, pauses and thresholds. A quota remembers the plan and the billing day
+of each key. For other limits, name the plan.
 
 With --all-limits, say whether the key is allowed and which command changes
 that, and show it under every limit where it has usage, an override, a grant, a
-ban or a lock. The command fails if its usage in a limit is unknown.`,
+ban, a lockout or a pause. The command fails if its usage in a limit is unknown.`,
 		Example: `  tokenring key show api user:123
   tokenring key show --all-limits user:123
   tokenring key show user:123 --limit api
@@ -194,6 +194,7 @@ type keyState struct {
 	checkAnswer
 	Window      int64 `json:"window_ms"`
 	LockedFor   int64 `json:"locked_for_ms"`
+	PausedFor   int64 `json:"paused_for_ms"`
 	ReservedFor int64 `json:"reserved_for_ms"`
 
 	Ban         *admin.Layer `json:"ban"`
@@ -206,11 +207,13 @@ type keyState struct {
 	editNotes
 }
 
-// describe says what the key has left, or for how long it is locked out.
+// describe says what the key has left, or for how long it is locked out or paused.
 func (k *keyState) describe(withUsed bool, now time.Time) string {
 	switch {
 	case k.Degraded:
 		return "its usage is unknown"
+	case k.PausedFor > 0:
+		return k.describePause(now)
 	case k.LockedFor > 0: // the response has no tokens, even if the bucket has refilled
 		text := "locked out, unlocks " + when(k.LockedFor, now)
 		if k.Used != nil {
@@ -226,6 +229,21 @@ func (k *keyState) describe(withUsed bool, now time.Time) string {
 		return fmt.Sprintf("%s, reserved for the next %v", k.figures(withUsed), time.Duration(k.ReservedFor)*time.Millisecond)
 	}
 	return k.figures(withUsed)
+}
+
+// describePause says when the pause of a key ends. It leaves out the tokens, of which the response has none.
+func (k *keyState) describePause(now time.Time) string {
+	text := "paused, resumes " + when(k.PausedFor, now)
+	if k.Rule != nil && k.Rule.Shadow {
+		text = "allowed in shadow mode, which ignores a pause that ends " + when(k.PausedFor, now)
+	}
+	if k.Used != nil {
+		text += fmt.Sprintf(", %d of %d used", *k.Used, k.Burst)
+	}
+	if k.ReservedFor > 0 {
+		text += fmt.Sprint(", reserved for the next ", time.Duration(k.ReservedFor)*time.Millisecond)
+	}
+	return text
 }
 
 // unreachable returns the error for a bucket that the node could not reach. A node without partitions keeps its

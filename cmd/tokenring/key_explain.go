@@ -18,12 +18,14 @@ import (
 
 // An appliedRule says which parameters apply to a key, and where they come from.
 type appliedRule struct {
-	Parameters string
-	Shadow     bool
-	Lockout    string
-	Limit      admin.Terms
-	Override   *admin.Override
-	PlanFrom   string `json:"plan_from"`
+	Parameters   string
+	Shadow       bool
+	Lockout      string
+	MaxPause     string `json:"max_pause"`
+	ColocateWith string `json:"colocate_with"`
+	Limit        admin.Terms
+	Override     *admin.Override
+	PlanFrom     string `json:"plan_from"`
 }
 
 // summary returns the parameters and the options that decide a check.
@@ -31,6 +33,12 @@ func (r *appliedRule) summary() string {
 	text := r.Parameters
 	if r.Lockout != "" {
 		text += ", lockout " + r.Lockout
+	}
+	if r.MaxPause != "" {
+		text += ", max_pause " + r.MaxPause
+	}
+	if r.ColocateWith != "" {
+		text += ", colocate_with " + r.ColocateWith
 	}
 	if r.Shadow {
 		text += ", in shadow mode"
@@ -110,15 +118,18 @@ func (r recentEvents) addTo(state []byte) []byte {
 	return fmt.Appendf(state[:len(state)-1], `,"events":%s,"events_complete":%t}`, events, r.Complete)
 }
 
-// pastLocks rewords events. Scripts search the output of key show for "locked" to learn whether a key is locked now.
-var pastLocks = strings.NewReplacer("locked out until", "began a lockout until", ": locked", ": lockout")
+// pastLocks rewords events. Scripts search the output of key show for "locked" or "paused" to learn whether a key is so now.
+var pastLocks = strings.NewReplacer(
+	"locked out until", "began a lockout until", ": locked", ": lockout",
+	"paused until", "began a pause until", ": paused", ": pause",
+)
 
 // summary lists the first few events, with the denials of all nodes together.
 func (r recentEvents) summary(p *adminPort, limit, key string) string {
 	const most = 10
 	all, text := foldDenials(r.events), "\nRecent events, the newest first:\n"
 	if len(all) == 0 {
-		text = "\nNo denials, lockouts or thresholds since " + localTime(r.Begins) + ".\n"
+		text = "\nNo denials, lockouts, pauses or thresholds since " + localTime(r.Begins) + ".\n"
 	}
 	for _, e := range all[:min(len(all), most)] {
 		text += fmt.Sprintf("  %s  %s\n", localTime(e.Time), pastLocks.Replace(e.describe()))

@@ -11,11 +11,15 @@ import (
 
 // restored is what a reset or an unlock has done.
 type restored struct {
-	Keys     *int  `json:"count"` // nil from an older node
-	Unlocked int   `json:"unlocked"`
+	Keys     *int  `json:"count"`    // nil from an older node
+	Unlocked int   `json:"unlocked"` // lockouts and pauses
+	Unpaused int   `json:"unpaused"`
 	Erased   int64 `json:"erased"`
 	Billed   bool  `json:"billed"`
 }
+
+// lockouts returns how many lockouts were ended.
+func (r *restored) lockouts() int { return r.Unlocked - r.Unpaused }
 
 func newKeyReset() *cobra.Command {
 	var t keyTarget
@@ -23,10 +27,10 @@ func newKeyReset() *cobra.Command {
 	var yes bool
 	c := newKeyCommand(&cobra.Command{
 		Use:   "reset LIMIT KEY",
-		Short: "Erase the usage of a key, and end its lockout",
-		Long: `Erase the usage of a key, and end its lockout. For a quota, that is all usage of
-the current period, which its report then lacks. To keep it, use key unlock or
-key grant.`,
+		Short: "Erase the usage of a key, and end its lockout or pause",
+		Long: `Erase the usage of a key, and end its lockout or pause. For a quota, that is all
+usage of the current period, which its report then lacks. To keep it, use key
+unlock or key grant.`,
 		Example: `  tokenring key reset api user:123
   tokenring key reset user:123 --limit api
   tokenring key reset api --all --yes`,
@@ -35,7 +39,7 @@ key grant.`,
 		case t.all && who.given():
 			return errors.New("--plan and --anchor-day apply to one key: remove them, or --all")
 		case t.all && !yes:
-			return fmt.Errorf("this would erase the usage of every key of %s, also from its report: add --yes, or use %s to end only the lockouts",
+			return fmt.Errorf("this would erase the usage of every key of %s, also from its report: add --yes, or use %s to end only the lockouts and pauses",
 				printable(t.limit), p.command("key unlock LIMIT --all"))
 		}
 		return p.restore(c, &t, "", &who)
@@ -50,13 +54,15 @@ func newKeyUnlock() *cobra.Command {
 	var t keyTarget
 	c := newKeyCommand(&cobra.Command{
 		Use:   "unlock LIMIT KEY",
-		Short: "End the lockout of a key, and keep the usage of a quota",
-		Long: `End the lockout of a key. A quota keeps its usage. A rate or a window starts
-anew, since the key's next check would otherwise lock it again.`,
+		Short: "End the lockout or pause of a key, and keep the usage of a quota",
+		Long: `End the lockout or pause of a key. A quota keeps its usage. A rate or a window
+with a lockout starts anew, since the key's next check would otherwise lock it
+again. Without a lockout, it keeps its usage and its reservations.`,
 		Example: `  tokenring key unlock login alice
+  tokenring key unlock tokens vendor
   tokenring key unlock login --all`,
 	}, &t, 0, func(c *cobra.Command, p *adminPort, _ []string) error { return p.restore(c, &t, "/lock", &customer{}) })
-	c.Flags().BoolVar(&t.all, "all", false, "unlock every locked key of the limit")
+	c.Flags().BoolVar(&t.all, "all", false, "unlock every locked or paused key of the limit")
 	return c
 }
 
@@ -70,8 +76,11 @@ func (p *adminPort) restore(c *cobra.Command, t *keyTarget, suffix string, who *
 		return err
 	}
 	text := a.lines(t, who)
-	if a.Unlocked > 0 {
+	if a.lockouts() > 0 {
 		text += "ended its lockout\n"
+	}
+	if a.Unpaused > 0 {
+		text += "ended its pause\n"
 	}
 	if a.Erased > 0 {
 		text += fmt.Sprintf("erased its usage of %d\n", a.Erased)
@@ -105,12 +114,19 @@ func (p *adminPort) restoreAll(c *cobra.Command, t *keyTarget, suffix string) er
 	} else if err != nil {
 		return p.explainOldRoute(err)
 	}
-	text := fmt.Sprintf("%s: unlocked %s\n", t.limit, count(done.Unlocked, "key"))
+	text := fmt.Sprintf("%s: unlocked %s", t.limit, count(done.Unlocked, "key"))
 	if suffix == "" {
-		text = fmt.Sprintf("%s: reset %s, erased a usage of %d, and ended %s\n", t.limit, count(*done.Keys, "key"), done.Erased, count(done.Unlocked, "lockout"))
+		text = fmt.Sprintf("%s: reset %s, erased a usage of %d, and ended %s", t.limit, count(*done.Keys, "key"), done.Erased, count(done.lockouts(), "lockout"))
+	}
+	switch {
+	case done.Unpaused == 0:
+	case suffix == "":
+		text += " and " + count(done.Unpaused, "pause")
+	default:
+		text += ", which ended " + count(done.Unpaused, "pause")
 	}
 	if done.Billed {
 		warnOfBilled(c, done.Erased, "charge each key its usage with tokenring check --charge: the audit log has that of the first 1000")
 	}
-	return show(c, p.format, answer, text)
+	return show(c, p.format, answer, text+"\n")
 }

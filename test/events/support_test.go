@@ -46,7 +46,7 @@ func TestBadParameters(t *testing.T) {
 	n := harness.Start(t, harness.Config{Nodes: 1, Limits: limitsFile}).Nodes()[0]
 	cursor := read(t, n, "").NextCursor
 	for path, want := range map[string]string{
-		"events?type=denial":                      `type: \"denial\" is not a type of event: expected denied, locked or threshold`,
+		"events?type=denial":                      `type: \"denial\" is not a type of event: expected denied, locked, paused or threshold`,
 		"events?since=yesterday":                  `since: \"yesterday\" is neither`,
 		"events?since=-2h":                        "since: ",
 		"events?since=2":                          "since: ",

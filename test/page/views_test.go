@@ -115,7 +115,7 @@ func showsLimit(p tab, n *harness.Node, root string) {
 	p.waitFor("#busiest tbody tr", "client-0\t200")
 	p.waitFor("#limit-denied tbody tr", "client-0\t170")
 	p.waitFor("#limit-denials", "client-0\nDenied 170 times")
-	p.waitFor("#limit-notices", "No lockouts or thresholds since ")
+	p.waitFor("#limit-notices", "No lockouts, pauses or thresholds since ")
 	second := peaksOf(p.t, n)[0]
 	p.waitFor("#per-second dl", fmt.Sprintf("p50\n%d\np90\n%d", second.P50, second.P90))
 	first := second.Candidates[0]
@@ -182,7 +182,7 @@ func showsKey(p tab, n *harness.Node, root string) {
 	p.lookUp("api", "newcomer", "pro")
 	p.waitFor("#state", "300 of 300")
 	p.waitFor("#rule", "Plan\npro\nnamed in this lookup")
-	p.waitFor("#key-events", "No denials, lockouts or thresholds since ")
+	p.waitFor("#key-events", "No denials, lockouts, pauses or thresholds since ")
 	p.waitUntil("location.hash", "#/limits/api/keys/newcomer?plan=pro")
 	p.visit("#/limits/api/keys/newcomer?plan=Pro")
 	p.waitFor("#rule", "plan Pro is not defined")
@@ -263,7 +263,7 @@ func hidesCredentials(p tab, _ *harness.Node, root string) {
 
 	p.visit("#/keys/" + credential + "-unused")
 	p.waitFor("#verdict", "No limit has usage")
-	p.waitFor("#key-events", "No denials, lockouts or thresholds since ")
+	p.waitFor("#key-events", "No denials, lockouts, pauses or thresholds since ")
 	p.waitFor("#view-title", "not shown, since it may be a credential")
 	p.expectNowhere(credential)
 	p.visit("#/limits/misspelt/keys/" + credential)

@@ -87,7 +87,7 @@ type Config struct {
 	Keyring     Keyring
 	Reports     Reports
 	Usage       UsageLister
-	Events      eventFeed               // the recent denials, lockouts and reached quota thresholds; may be nil
+	Events      eventFeed               // the recent denials, lockouts, pauses and reached quota thresholds; may be nil
 	Traffic     trafficAnalyser         // suggests parameters for a limit from its recent checks; may be nil
 	Counts      func(limit string) bool // reports whether statistics are kept under this limit name
 	Envoy       Envoy                   // nil if the rate limit service for Envoy proxies is off

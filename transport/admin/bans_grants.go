@@ -187,7 +187,10 @@ func grantWarnings(a *node.Answer) (all []string) {
 	if a.Burst > 0 && a.Used >= a.Burst {
 		all = append(all, fmt.Sprintf("the key is still exhausted: it has used %d, and its quota with the grant is %d", a.Used, a.Burst))
 	}
-	if a.LockedFor > 0 {
+	switch {
+	case a.Paused:
+		all = append(all, "the key is still paused: a grant does not end a pause, so wait for its end or unlock the key")
+	case a.LockedFor > 0:
 		all = append(all, "the key is still locked: a grant does not end a lockout, so unlock the key too")
 	}
 	return all

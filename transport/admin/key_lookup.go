@@ -196,12 +196,12 @@ func (f limitFinding) outweighs(other limitFinding) bool {
 	return isMoreRestricted(f.Answer, other.Answer)
 }
 
-// hasUsage reports whether a response from the bucket's owner shows usage or a lockout.
+// hasUsage reports whether a response from the bucket's owner shows usage, a lockout or a pause.
 func hasUsage(a *node.Answer) bool {
 	return !a.Degraded && (a.Used > 0 || a.Remaining < a.Burst || a.LockedFor > 0)
 }
 
-// isKnown reports whether a key has usage, a lockout, an override, a grant of extra quota or a ban.
+// isKnown reports whether a key has usage, a lockout, a pause, an override, a grant of extra quota or a ban.
 func isKnown(set *limits.Set, a *node.Answer) bool {
 	return hasUsage(a) || a.BannedFor != 0 || keyDetailsOf(set, a).Grant != nil || set.Override(a.Limit, a.Key) != ""
 }

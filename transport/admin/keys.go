@@ -28,6 +28,9 @@ import (
 // errUnreachable means that the owner of a key did not respond, so a change such as a reset may not have happened.
 var errUnreachable = errors.New("the owner of this key did not respond in time: try again")
 
+// errStillPaused means that the owner of a key has responded to an unlock, but has not ended the pause.
+var errStillPaused = errors.New("the key is still paused: only a limit with max_pause can end a pause, so set that field and try again")
+
 var errKeyParameter = errors.New("key: expected one in the query, ?key=KEY, of 1 to 1024 bytes of UTF-8")
 
 // A keyHandler shows and changes single keys. Any node can serve it, since the limiter forwards each operation to the
@@ -162,8 +165,8 @@ func (h keyHandler) show(w http.ResponseWriter, r *http.Request) {
 	h.respond(w, r, mostRestricted(h.peek(r.Context(), checks)), nil)
 }
 
-// resetOrUnlock serves a reset, which erases a key's usage, or an unlock, which ends its lockout. The cost is
-// bucket.Reset or bucket.Unlock, the special costs that encode these operations in a check.
+// resetOrUnlock serves a reset, which erases a key's usage, or an unlock, which ends its lockout or pause. The cost
+// is bucket.Reset or bucket.Unlock, the special costs that encode these operations in a check.
 func (h keyHandler) resetOrUnlock(w http.ResponseWriter, r *http.Request, cost int64) {
 	if err := rejectPreconditions(r); err != nil {
 		respondError(w, err)
@@ -175,7 +178,7 @@ func (h keyHandler) resetOrUnlock(w http.ResponseWriter, r *http.Request, cost i
 	}
 	checks, err := h.checksOf(r, cost)
 	if err == nil && cost == bucket.Unlock {
-		err = h.mayUnlock(r.PathValue("limit"))
+		err = h.mayUnlockKey(r.Context(), checks)
 	}
 	if err != nil {
 		respondError(w, err)
@@ -187,6 +190,10 @@ func (h keyHandler) resetOrUnlock(w http.ResponseWriter, r *http.Request, cost i
 		respondError(w, fmt.Errorf("%w, unless the key shows that the change has arrived late", errUnreachable))
 		return
 	}
+	if a.Paused {
+		respondError(w, errStillPaused)
+		return
+	}
 	total.Warnings = resetWarnings(r.URL.Query().Get("key"), cost, &total, a)
 	if h.limits.Isolated() {
 		total.Warnings = []string{"this node has not reached its cluster, so it has not seen the key's usage: the change applies to that when it joins"}
@@ -194,13 +201,26 @@ func (h keyHandler) resetOrUnlock(w http.ResponseWriter, r *http.Request, cost i
 	h.respond(w, r, a, &total)
 }
 
-// mayUnlock returns an error unless the limit is configured to lock out keys that exceed it, and all nodes support
-// ending a lockout.
+// mayUnlock returns an error unless the limit has a lockout or a max_pause, and all nodes support unlocking.
 func (h keyHandler) mayUnlock(limit string) error {
-	if e := h.limits.Set().Find(limits.ID{Limit: limit}); e == nil || e.Extras.Terms().Lockout == "" {
-		return fmt.Errorf("limit %q has no lockout, so none of its keys is locked: to let a key go on, give it a grant or reset it", limit)
+	set := h.limits.Set()
+	e := set.Find(limits.ID{Limit: limit})
+	hasLockout := e != nil && e.Extras.Terms().Lockout != ""
+	if !hasLockout && set.MaxPause(limit) == 0 {
+		return fmt.Errorf("limit %q has no lockout and no max_pause, so it neither locks nor pauses keys: "+
+			"to let a key go on, give it a grant or reset it", limit)
 	}
 	return h.requireUpgraded("unlocking")
+}
+
+// mayUnlockKey is mayUnlock for the buckets of one key. It accepts a paused key in any limit, since a pause outlasts the
+// removal of max_pause.
+func (h keyHandler) mayUnlockKey(ctx context.Context, checks []node.Check) error {
+	err := h.mayUnlock(checks[0].Limit)
+	if err != nil && mostRestricted(h.peek(ctx, checks)).Paused {
+		return nil
+	}
+	return err
 }
 
 // requireUpgraded returns an error if a live member lacks the protocol version protocol.Layers, which introduced bans,
@@ -220,10 +240,11 @@ func (h keyHandler) requireUpgraded(feature string) error {
 
 // resetTotals sums up what the resets or unlocks of one request have changed.
 type resetTotals struct {
-	Keys     int   `json:"count"`            // how many keys had usage or a lockout
-	Unlocked int   `json:"unlocked"`         // how many keys had a lockout
-	Erased   int64 `json:"erased"`           // erased usage in tokens, hits or slots; only quotas report it for a key that is locked out
-	Billed   bool  `json:"billed,omitempty"` // usage was erased from a quota that is used for billing (keep_usage), so its report lacks it
+	Keys     int   `json:"count"`              // how many keys had usage, a lockout or a pause
+	Unlocked int   `json:"unlocked"`           // how many keys had a lockout or a pause; released CLIs know no other count
+	Unpaused int   `json:"unpaused,omitempty"` // how many of those had a pause
+	Erased   int64 `json:"erased"`             // erased usage in tokens, hits or slots; only quotas report it for a key that is locked out or paused
+	Billed   bool  `json:"billed,omitempty"`   // usage was erased from a quota that is used for billing (keep_usage), so its report lacks it
 
 	Warnings []string `json:"warnings,omitempty"`
 
@@ -245,10 +266,10 @@ func (h keyHandler) applyResets(r *http.Request, checks []node.Check, total *res
 	responses := h.decide(context.WithoutCancel(r.Context()), append(peeksOf(checks), checks...))
 	for i, c := range checks {
 		before, after := &responses[i], &responses[len(checks)+i]
-		if after.Err != nil || after.Degraded {
+		if after.Err != nil || after.Degraded || after.Paused {
 			total.failed++
 		} else {
-			total.add(before, after)
+			total.add(c.Op(), before, after)
 		}
 		total.audited++
 		if after.Err == nil && total.audited <= maxAudited {
@@ -262,14 +283,18 @@ func (h keyHandler) applyResets(r *http.Request, checks []node.Check, total *res
 }
 
 // add counts one reset or unlock, given the states of its bucket before and after.
-func (t *resetTotals) add(before, after *node.Answer) {
+func (t *resetTotals) add(op bucket.Op, before, after *node.Answer) {
 	erased := max(before.Used-after.Used, 0)
-	if before.Period == 0 && before.LockedFor == 0 && !before.Degraded {
+	wasRefilled := before.Period == 0 && (op == bucket.OpReset || after.HasLockout) // without a lockout, an unlock keeps the usage
+	if wasRefilled && before.LockedFor == 0 && !before.Degraded {
 		erased = max(before.Burst-before.Remaining, 0)
 	}
 	t.Erased += erased
 	if before.LockedFor > 0 {
 		t.Unlocked++
+	}
+	if before.Paused {
+		t.Unpaused++
 	}
 	if erased > 0 || before.LockedFor > 0 {
 		t.Keys++
@@ -334,7 +359,9 @@ func (h keyHandler) resetOrUnlockAll(w http.ResponseWriter, r *http.Request, cos
 	}
 	var total resetTotals
 	err = h.lister.Keys(r.Context(), limit, only, func(keys []string) error {
-		for some := range slices.Chunk(keys, resetBatchSize) {
+		// After an edit of colocate_with, a key is also listed for its former bucket. Twice in one batch, it would count twice.
+		slices.Sort(keys)
+		for some := range slices.Chunk(slices.Compact(keys), resetBatchSize) {
 			checks := make([]node.Check, len(some))
 			for i, key := range some {
 				checks[i] = node.Check{Limit: limit, Key: key, Cost: cost, Recall: true}
@@ -366,19 +393,30 @@ func (h keyHandler) resetOrUnlockAll(w http.ResponseWriter, r *http.Request, cos
 // is the state of the key afterwards.
 func resetWarnings(key string, cost int64, total *resetTotals, a *node.Answer) (all []string) {
 	isUnlock := cost == bucket.Unlock
+	state, lock := "locked", "lockout"
+	switch {
+	case a.CanPause && a.HasLockout:
+		state, lock = "locked or paused", "lockout or pause"
+	case a.CanPause:
+		state, lock = "paused", "pause"
+	}
 	switch _, err := netip.ParsePrefix(key); {
 	case total.Keys > 0:
-	case isUnlock && a.Used > 0:
-		all = append(all, "the key was not locked, so nothing has changed")
+	case isUnlock && hasUsage(a):
+		all = append(all, "the key was not "+state+", so nothing has changed")
 	case err == nil || strings.ContainsAny(key, "*?%"):
-		all = append(all, "the key had no usage and no lockout, so nothing has changed: a pattern or a network stands only for itself here, "+
+		all = append(all, "the key had no usage and no "+lock+", so nothing has changed: a pattern or a network stands only for itself here, "+
 			"and --all or all=true for every key")
 	default:
-		all = append(all, "the key had no usage and no lockout, so nothing has changed: check its spelling and its limit")
+		all = append(all, "the key had no usage and no "+lock+", so nothing has changed: check its spelling and its limit")
 	}
 	quotaExhausted := a.Kind == node.Quota && !a.Unlimited && a.Burst > 0 && a.Remaining == 0
-	if isUnlock && quotaExhausted {
+	switch {
+	case !isUnlock, !quotaExhausted:
+	case a.HasLockout:
 		all = append(all, "its quota is used up, so its next check locks it again: a grant adds to it")
+	default:
+		all = append(all, "its quota is used up, so its checks are still denied: a grant adds to it")
 	}
 	return all
 }
@@ -412,9 +450,9 @@ func (h keyHandler) clientPeeks(id limits.ID) (checks []node.Check) {
 	return checks
 }
 
-// aliasesInUse returns the other keys of a client that have usage or a lockout, so that a peek, a reset or an unlock
-// covers them too. The candidates are clientKeys without bucketKeys. The cost identifies the operation: 0, bucket.Reset
-// or bucket.Unlock.
+// aliasesInUse returns the other keys of a client that have usage, a lockout or a pause, so that a peek, a reset or an
+// unlock covers them too. The candidates are clientKeys without bucketKeys. The cost identifies the operation: 0,
+// bucket.Reset or bucket.Unlock.
 func (h keyHandler) aliasesInUse(ctx context.Context, id limits.ID, cost int64) (keys []string) {
 	rule := h.limits.Set().Resolve(id.Limit, "")
 	if rule == nil {
@@ -460,8 +498,8 @@ func recordedKeys(set *limits.Set, limit, key string) []string {
 	return all
 }
 
-// isMoreRestricted reports whether bucket a restricts its client more than b. It compares the remaining lockout first,
-// then the remaining tokens, then the usage.
+// isMoreRestricted reports whether bucket a restricts its client more than b. It compares the remaining lockout or
+// pause first, then the remaining tokens, then the usage.
 func isMoreRestricted(a, b *node.Answer) bool {
 	return cmp.Or(cmp.Compare(a.LockedFor, b.LockedFor), cmp.Compare(b.Remaining, a.Remaining), cmp.Compare(a.Used, b.Used)) > 0
 }
@@ -483,7 +521,9 @@ func keyState(set *limits.Set, a *node.Answer, plan string, total *resetTotals) 
 	if a.Kind == node.Window {
 		appendDuration("window_ms", a.FillTime)
 	}
-	appendDuration("locked_for_ms", a.LockedFor)
+	if !a.Paused { // the response to a check already has paused_for_ms
+		appendDuration("locked_for_ms", a.LockedFor)
+	}
 	appendDuration("reserved_for_ms", reservedFor(set, a))
 	details := keyDetailsOf(set, a)
 	if total == nil {
@@ -522,11 +562,13 @@ var kindNames = map[node.Kind]string{node.Rate: "rate", node.Quota: "quota", nod
 
 // An appliedRule says which parameters apply to a key, and where they come from.
 type appliedRule struct {
-	Parameters string    `json:"parameters"`
-	Shadow     bool      `json:"shadow,omitempty"`
-	Lockout    string    `json:"lockout,omitempty"`
-	Limit      Terms     `json:"limit"`
-	Override   *Override `json:"override,omitempty"`
+	Parameters   string    `json:"parameters"`
+	Shadow       bool      `json:"shadow,omitempty"`
+	Lockout      string    `json:"lockout,omitempty"`
+	MaxPause     string    `json:"max_pause,omitempty"`
+	ColocateWith string    `json:"colocate_with,omitempty"`
+	Limit        Terms     `json:"limit"`
+	Override     *Override `json:"override,omitempty"`
 	// PlanFrom says what selected the key's plan (its named set of parameters): "override", the operator's "request",
 	// or "last_check" if the bucket of a quota has stored it from the key's last check.
 	PlanFrom string `json:"plan_from,omitempty"`
@@ -540,10 +582,12 @@ func ruleOf(set *limits.Set, a *node.Answer, named string) *appliedRule {
 		return nil
 	}
 	r := &appliedRule{
-		Parameters: set.Parameters(a.Limit, a.Key, cmp.Or(a.Plan, named)),
-		Shadow:     limit.Shadow,
-		Lockout:    limit.Extras.Terms().Lockout,
-		Limit:      termsOf(limit),
+		Parameters:   set.Parameters(a.Limit, a.Key, cmp.Or(a.Plan, named)),
+		Shadow:       limit.Shadow,
+		Lockout:      limit.Extras.Terms().Lockout,
+		MaxPause:     limit.Extras.Terms().MaxPause,
+		ColocateWith: set.ColocateWith(a.Limit),
+		Limit:        termsOf(limit),
 	}
 	if override != nil {
 		r.Override = &Override{Key: override.Key, Terms: termsOf(override)}
@@ -592,5 +636,9 @@ func reservedFor(set *limits.Set, a *node.Answer) time.Duration {
 	if chosen, _ := rule.Choose(a.Plan, 0); chosen.Limit.Options().MaxWait == 0 {
 		return 0
 	}
-	return a.ResetAfter - a.FillTime
+	reserved := a.ResetAfter - a.FillTime
+	if a.Paused && reserved <= a.LockedFor { // the pause itself delays the refill that long
+		return 0
+	}
+	return reserved
 }

@@ -89,6 +89,9 @@ type LimitFigures struct {
 	MaxWait   string          `json:"max_wait,omitempty"`
 	Lockout   string          `json:"lockout,omitempty"`
 
+	MaxPause     string `json:"max_pause,omitempty"`
+	ColocateWith string `json:"colocate_with,omitempty"`
+
 	Expiring   int    `json:"expiring,omitempty"`    // how many overrides have an expiry in the future
 	Expired    int    `json:"expired,omitempty"`     // how many overrides have expired
 	NextExpiry string `json:"next_expiry,omitempty"` // when the next override expires, in RFC 3339
@@ -303,6 +306,8 @@ func (o *reportCollector) cachedLimitOf(set *limits.Set, name string) *cachedLim
 			l.Shadow = shown.Shadow
 			l.MaxWait = shown.MaxWait
 			l.Lockout = shown.Lockout
+			l.MaxPause = e.Extras.Terms().MaxPause
+			l.ColocateWith = set.ColocateWith(name)
 			l.Plans = shown.Plans
 			l.PlanFrom = shown.PlanFrom
 			l.KeepUsage = shown.KeepUsage

@@ -39,6 +39,7 @@ const (
 	keyPartlyDenied keyStatus = "partly_denied" // only checks with a certain cost or plan are denied; only in a lookup over all limits
 	keyUnknown      keyStatus = "unknown"
 	keyExhausted    keyStatus = "exhausted"
+	keyPaused       keyStatus = "paused" // denied, except for reservations that start after the pause
 	keyLocked       keyStatus = "locked"
 	keyBlocked      keyStatus = "blocked" // the limit or the override allows nothing, as with burst 0
 	keyBanned       keyStatus = "banned"
@@ -46,7 +47,8 @@ const (
 
 // bySeverity lists all statuses, from the least severe to the most severe.
 var bySeverity = []keyStatus{
-	keyUnused, keyAllowed, keyShadowDenied, keyNearQuota, keyPartlyDenied, keyUnknown, keyExhausted, keyLocked, keyBlocked, keyBanned,
+	keyUnused, keyAllowed, keyShadowDenied, keyNearQuota, keyPartlyDenied, keyUnknown, keyExhausted,
+	keyPaused, keyLocked, keyBlocked, keyBanned,
 }
 
 func (s keyStatus) severity() int { return slices.Index(bySeverity, s) }
@@ -187,12 +189,19 @@ func (b verdictBuilder) blocked() *verdict {
 	return v
 }
 
+// locked describes a key that is locked out or paused.
 func (b verdictBuilder) locked() *verdict {
-	v := &verdict{State: keyLocked, Summary: "Locked out of " + b.Limit, Until: timeAfter(b.LockedFor), Effect: "To end the lockout"}
+	v := &verdict{State: keyLocked, Summary: "Locked out of " + b.Limit, Until: timeAfter(b.LockedFor)}
+	remedy := "end the lockout"
+	if b.Paused {
+		v.State, v.Summary = keyPaused, "Paused in "+b.Limit
+		remedy = "end the pause"
+	}
+	v.Effect = "To " + remedy
 	if b.takesGrants() && b.Used >= b.Burst {
-		// The quota is used up, so without extra quota the next check would lock the key out again.
+		// The quota is used up, so without extra quota the next check would be denied again.
 		b.offerGrant(v, 1)
-		v.Effect += ", and end the lockout"
+		v.Effect += ", and " + remedy
 	}
 	v.Commands = append(v.Commands, keyCommand("unlock", b.Limit, b.Key))
 	return v

@@ -26,6 +26,8 @@
  * @property {boolean} [shadow]
  * @property {string} [max_wait]
  * @property {string} [lockout]
+ * @property {string} [max_pause]
+ * @property {string} [colocate_with]
  * @property {Record<string, Amount>} [plans]
  * @property {string} [plan_from]
  * @property {string} [keep_usage]
@@ -97,6 +99,8 @@
  * @property {string} parameters
  * @property {boolean} [shadow]
  * @property {string} [lockout]
+ * @property {string} [max_pause]
+ * @property {string} [colocate_with]
  * @property {Terms} limit
  * @property {Override} [override]
  * @property {'override' | 'request' | 'last_check'} [plan_from]
@@ -117,6 +121,7 @@
  * @property {number} [anchor_day]
  * @property {number} [window_ms]
  * @property {number} [locked_for_ms]
+ * @property {number} [paused_for_ms]
  * @property {number} [reserved_for_ms]
  * @property {Layer} [ban]
  * @property {Layer} [grant]
@@ -128,7 +133,7 @@
 
 /**
  * @typedef {'unused' | 'allowed' | 'shadow_denied' | 'near_quota' | 'partly_denied' | 'unknown'
- *   | 'exhausted' | 'locked' | 'blocked' | 'banned'} Standing
+ *   | 'exhausted' | 'paused' | 'locked' | 'blocked' | 'banned'} Standing
  * @typedef {{state: Standing, summary: string, until?: string, commands?: string[], effect?: string}} Verdict
  *
  * @typedef {object} Lookup a key under all limits
@@ -158,8 +163,9 @@
  *
  * @typedef {Occurrence & DenialFields} Denial
  * @typedef {Occurrence & {type: 'locked', until: string}} Lockout
+ * @typedef {Occurrence & {type: 'paused', until: string}} Pause
  * @typedef {Occurrence & {type: 'threshold', percent: number, used: number, quota: number}} Threshold
- * @typedef {Denial | Lockout | Threshold} KeyEvent
+ * @typedef {Denial | Lockout | Pause | Threshold} KeyEvent
  * @typedef {{events: KeyEvent[], more: boolean, complete: boolean, gaps: {message: string}[], begins: string}} EventPage
  * @typedef {{limit?: string, key?: string, type?: string, since?: string}} EventFilter
  */

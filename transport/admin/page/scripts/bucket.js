@@ -15,7 +15,7 @@ const planSources = { override: 'assigned by the override', request: 'named in t
  * @param {KeyState} b
  */
 export function usageMeter(b) {
-  const hidden = b.locked_for_ms && b.used === undefined; // a lock hides what a rate or a window has left
+  const hidden = (b.locked_for_ms || b.paused_for_ms) && b.used === undefined; // both hide what a rate or a window has left
   if (b.degraded || b.burst <= 0 || hidden) return [];
   const used = b.used ?? b.burst - b.remaining;
   const numbers = element('span', '', element('b', '', number(used)), ` of ${number(b.burst)} used`);
@@ -31,6 +31,10 @@ function usageTiles(b) {
   const tiles = [];
   if (b.locked_for_ms) {
     tiles.push(markedTile('bad', 'Locked out', `for ${lasting(b.locked_for_ms)}`));
+  }
+  if (b.paused_for_ms) {
+    const left = `for ${lasting(b.paused_for_ms)}`;
+    tiles.push(b.rule?.shadow ? tile('Pause', left, detail('ignored in shadow mode')) : markedTile('bad', 'Paused', left));
   }
   // A banned key cannot use what is left.
   if (!b.ban) tiles.push(tile('Remaining', b.burst < 0 ? 'unlimited' : `${number(b.remaining)} of ${number(b.burst)}`));
@@ -82,6 +86,8 @@ export function ruleTiles(b, named) {
   if (!r) return [];
   const tiles = [tile('Applies', grouped(r.parameters), ...r.shadow ? [' ', element('span', 'badge', 'shadow mode')] : [])];
   if (r.lockout) tiles.push(tile('Lockout', r.lockout));
+  if (r.max_pause) tiles.push(tile('Pauses up to', r.max_pause));
+  if (r.colocate_with) tiles.push(tile('Colocated with', limitLink(r.colocate_with)));
   tiles.push(...planTiles(b, named));
   if (b.anchor_day) tiles.push(tile('Billing day', number(b.anchor_day)));
   if (r.override) {

@@ -74,7 +74,7 @@ export function openCustomer({ key, plan }, setTitle) {
   function showEvents(page) {
     const keys = page.events.map((e) => e.key);
     reveal(keys.includes(key) ? key : revealed || keys.find(isDigest));
-    showList('key-events', ...eventList(page, { subject: 'denials, lockouts or thresholds', key: revealed, most: mostEvents }));
+    showList('key-events', ...eventList(page, { subject: 'denials, lockouts, pauses or thresholds', key: revealed, most: mostEvents }));
   }
 
   function load() {

@@ -18,6 +18,8 @@ function parameterTiles(l) {
     Hold: l.hold,
     'Waits up to': l.max_wait,
     Lockout: l.lockout,
+    'Pauses up to': l.max_pause,
+    'Colocated with': l.colocate_with,
     Thresholds: l.notify_at?.map((percent) => percent + '%').join(', '),
     'Default billing day': l.anchor_day,
     'Usage kept for': l.keep_usage,

@@ -1,4 +1,4 @@
-// Lists denials, lockouts and crossed thresholds, in the words of tokenring events.
+// Lists denials, lockouts, pauses and crossed thresholds, in the words of tokenring events.
 import { getEvents } from './api.js';
 import { byId, element, find, hint, show, timeOf, warning } from './dom.js';
 import { grouped, lasting, moment, number, printable } from './format.js';
@@ -55,6 +55,8 @@ function describe(e) {
       return `${describeDenials(e)} (${[grouped(e.parameters ?? ''), plan].filter(Boolean).join(', ')})`;
     case 'locked':
       return `Locked out until ${moment(e.until)}${plan && ', ' + plan}`;
+    case 'paused':
+      return `Paused until ${moment(e.until)}${plan && ', ' + plan}`;
     case 'threshold':
       return `Reached ${e.percent}% of its quota, ${number(e.used)} of ${number(e.quota)} used${plan && ', ' + plan}`;
     default: // from a newer node

@@ -29,7 +29,7 @@ export function openKey({ limit, key, plan }, setTitle) {
   }
 
   function refresh() {
-    if (eventsKey) pollEvents('key-events', { limit, key: eventsKey }, { subject: 'denials, lockouts or thresholds', limit, key });
+    if (eventsKey) pollEvents('key-events', { limit, key: eventsKey }, { subject: 'denials, lockouts, pauses or thresholds', limit, key });
   }
 
   /** @param {import('./api.js').KeyState} state */

@@ -81,7 +81,8 @@ export function openLimit(name, setTitle) {
       poll('busiest-section', () => getTop(name, 'checks'), (top) => showKeys('busiest', top.keys, top.missing));
       poll('limit-denied-section', () => getTop(name, 'denied'), showDenied);
       // In one list, the denials would crowd out the rarer events.
-      pollEvents('limit-notices', { limit: name, type: 'locked,threshold' }, { subject: 'lockouts or thresholds', limit: name, most: mostEvents });
+      pollEvents('limit-notices', { limit: name, type: 'locked,paused,threshold' },
+        { subject: 'lockouts, pauses or thresholds', limit: name, most: mostEvents });
       pollEvents('limit-denials', { limit: name, type: 'denied' }, { subject: 'denials', limit: name, most: mostEvents });
     },
   };

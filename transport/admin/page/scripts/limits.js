@@ -26,6 +26,8 @@ function details(limit) {
   return [
     limit.max_wait && `waits up to ${limit.max_wait}`,
     limit.lockout && `lockout ${limit.lockout}`,
+    limit.max_pause && `pauses up to ${limit.max_pause}`,
+    limit.colocate_with && `colocated with ${limit.colocate_with}`,
     ...plans.slice(0, mostPlans).map(([name, plan]) => `plan ${name}: ${amount(plan)}`),
     plans.length > mostPlans && counted(plans.length - mostPlans, 'more plan'),
     limit.plan_from && `plan from ${limit.plan_from}`,

@@ -38,7 +38,7 @@ function showEvents(page, typed) {
   if (keyInput.value === typed && !isDigest(typed)) keyInput.value = keys.find(isDigest) ?? (keys.length ? typed : '');
   byId('found').replaceChildren(
     hint('The node has no parameters under this name, so it can only show the events of the key.'),
-    ...eventList(page, { subject: 'denials, lockouts or thresholds of this key' }));
+    ...eventList(page, { subject: 'denials, lockouts, pauses or thresholds of this key' }));
 }
 
 /** @param {OpenView} openView */

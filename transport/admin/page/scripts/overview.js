@@ -53,6 +53,7 @@ export function openOverview(setTitle) {
   const chart = new Chart(byId('chart'));
   return {
     show: (overview) => showOverview(chart, overview),
-    refresh: () => pollEvents('recent-notices', { type: 'locked,threshold' }, { subject: 'lockouts or thresholds', most: mostEvents }),
+    refresh: () => pollEvents('recent-notices', { type: 'locked,paused,threshold' },
+      { subject: 'lockouts, pauses or thresholds', most: mostEvents }),
   };
 }

@@ -13,6 +13,7 @@ const standings = {
   partly_denied: { label: 'Partly denied', tone: 'near' },
   unknown: { label: 'Unknown', tone: 'near' },
   exhausted: { label: 'Exhausted', tone: 'bad' },
+  paused: { label: 'Paused', tone: 'bad' },
   locked: { label: 'Locked out', tone: 'bad' },
   blocked: { label: 'Blocked', tone: 'bad' },
   banned: { label: 'Banned', tone: 'bad' },
