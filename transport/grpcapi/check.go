@@ -112,9 +112,9 @@ func (s *Server) decide(
 	for _, i := range a.places {
 		res, parts := request.FirstResponse(a.checks[next:], a.answers[next:])
 		next += parts
-		fill(results[i], res.Answer)
+		s.fill(results[i], res.Answer)
 		if res.Err == nil && res.Results != nil {
-			results[i].Results = resultsOf(res.Results)
+			results[i].Results = s.resultsOf(res.Results)
 		}
 	}
 	return results
@@ -175,7 +175,7 @@ func given(s *string) *string {
 	return s
 }
 
-func fill(m *tokenringv1.CheckResponse, a *node.Answer) {
+func (s *Server) fill(m *tokenringv1.CheckResponse, a *node.Answer) {
 	if a.Err != nil {
 		m.Error = errorOf(a.Err)
 		return
@@ -195,6 +195,9 @@ func fill(m *tokenringv1.CheckResponse, a *node.Answer) {
 	if a.Paused {
 		m.PausedForMs = request.InUnits(a.LockedFor, time.Millisecond)
 	}
+	if a.Colocated && s.colocator != nil {
+		m.ColocateWith = s.colocator.ColocateWith(a.Limit)
+	}
 	m.Degraded = a.Degraded
 	m.ShadowDenied = a.ShadowDenied
 	m.Shadow = a.Shadow
@@ -206,11 +209,11 @@ func fill(m *tokenringv1.CheckResponse, a *node.Answer) {
 	m.Kind = tokenringv1.Kind(a.Kind) // the numbers are the same
 }
 
-func resultsOf(answers []node.Answer) []*tokenringv1.CheckResponse {
+func (s *Server) resultsOf(answers []node.Answer) []*tokenringv1.CheckResponse {
 	messages, results := make([]tokenringv1.CheckResponse, len(answers)), make([]*tokenringv1.CheckResponse, len(answers))
 	for i := range answers {
 		results[i] = &messages[i]
-		fill(results[i], &answers[i])
+		s.fill(results[i], &answers[i])
 	}
 	return results
 }

@@ -97,6 +97,11 @@ type Guest struct {
 	Decode func(data []byte, message any) (known bool, err error)
 }
 
+// A colocator is a limiter that knows the colocate_with of its limits, as node.Node does. Clients need it to find an owner.
+type colocator interface {
+	ColocateWith(limit string) string
+}
+
 // Server answers checks over gRPC.
 type Server struct {
 	tokenringv1.UnimplementedRateLimitServiceServer
@@ -106,6 +111,8 @@ type Server struct {
 	identity *identity.Resolver
 	streams  *connlimit.Limiter
 	log      *slog.Logger
+
+	colocator colocator // nil if Config.Limiter is none
 
 	callTimeout time.Duration
 	sendTimeout time.Duration
@@ -137,6 +144,7 @@ func New(c Config) *Server {
 		tracer: tracer, identity: c.Identity, streams: c.Streams, log: c.Logger, health: health.NewServer(),
 	}
 	s.callTimeout, s.sendTimeout = cmp.Or(c.CallTimeout, 5*time.Second), cmp.Or(c.SendTimeout, 10*time.Second)
+	s.colocator, _ = c.Limiter.(colocator)
 	if c.Node != "" {
 		s.header = metadata.Pairs(tokenringv1.NodeHeader, c.Node)
 	}
