@@ -21,18 +21,21 @@ type Answer struct {
 	ShadowDenied bool          // the limit is in shadow mode, and would have denied the check otherwise
 	Node         string        // id of the node that decided
 	Lease        string        // names the slots of a concurrency limit: see Client.Release
-	Err          error         // an *Error if this check was invalid: see Client.CheckAll
+	Err          error         // an *Error if this check was invalid, or a pause that has failed: see Client.CheckAll
 	Used         int64         // tokens of a quota that are used in this period; may be above Burst
 	Period       string        // opaque id of that period: see Check.Period
 	Plan         string        // the plan that applied; "" if the parameters are those of the limit or of an override
 	Wait         time.Duration // how long to sleep before proceeding, since the tokens are reserved: see Check.MaxWait
 	Locked       bool          // the key is locked out, and is denied even if it has tokens
 	Banned       bool          // the key is banned
+	PausedFor    time.Duration // until the pause of the key ends, or 0: see Client.Pause
 
-	shadow     bool
-	hasLockout bool
-	kind       tokenringv1.Kind
-	results    *[]Answer // a pointer keeps Answer comparable
+	colocateWith string
+	canPause     bool
+	shadow       bool
+	hasLockout   bool
+	kind         tokenringv1.Kind
+	results      *[]Answer // a pointer keeps Answer comparable
 }
 
 // Results returns one answer for each of Check.Limits, in their order. There, Allowed is the verdict of that limit
@@ -60,6 +63,10 @@ func (c *Check) answer(r *tokenringv1.CheckResponse) (a Answer, decided bool) {
 		const message = "dry_run: the node is too old for dry runs, and has taken nothing: upgrade the nodes"
 		return Answer{Err: &Error{unimplemented, message}}, false
 	}
+	if c.Pause > 0 && r.Error == nil && !r.CanPause {
+		const message = "pause_ms: the node is too old for pauses, and has paused nothing: upgrade the nodes"
+		return Answer{Err: &Error{unimplemented, message}}, false
+	}
 	return answerOf(r), true
 }
 
@@ -73,6 +80,7 @@ func answerOf(r *tokenringv1.CheckResponse) Answer {
 		Degraded: r.Degraded, ShadowDenied: r.ShadowDenied, Node: r.Node, Lease: r.Lease, kind: r.Kind,
 		Used: r.Used, Period: r.Period, Plan: r.Plan, Wait: milliseconds(r.WaitMs), Locked: r.Locked, hasLockout: r.HasLockout,
 		Banned: r.Banned, shadow: r.Shadow || r.ShadowDenied,
+		PausedFor: milliseconds(r.PausedForMs), canPause: r.CanPause, colocateWith: r.ColocateWith,
 	}
 	if len(r.Results) > 0 {
 		results := make([]Answer, len(r.Results))

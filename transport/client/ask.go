@@ -32,6 +32,7 @@ func (c *Client) ask(ctx context.Context, checks []Check, answers []Answer) (o o
 	}
 	if c.local != nil {
 		c.askLocal(ctx, checks, answers, open)
+		c.pauses.learn(checks, answers, begin)
 		return outcome{}
 	}
 	if len(open) == 0 || !c.breaker.admit(begin) {
@@ -48,6 +49,7 @@ func (c *Client) ask(ctx context.Context, checks []Check, answers []Answer) (o o
 	if len(o.open) > 0 {
 		c.callFailed()
 	}
+	c.pauses.learn(checks, answers, begin)
 	c.logDoubts(checks, o.lost)
 	return o
 }

@@ -151,7 +151,7 @@ func (c *Check) describeSettlement() string {
 		kind = "refund"
 	}
 	var costs, limits []string
-	for i := range max(len(c.Limits), 1) {
+	for i := range c.size() {
 		costs = append(costs, strconv.FormatInt(c.costAt(i)*int64(c.sign()), 10))
 		limits = append(limits, c.limitAt(i))
 	}

@@ -2,6 +2,7 @@ package client
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -37,12 +38,16 @@ type Check struct {
 	// its limits has an anchor_day.
 	AnchorDay int
 
-	// MaxWait lets a check of one rate reserve tokens that refill within this time, as far as the limit's max_wait
-	// allows. The caller has to sleep for Answer.Wait then. [Client.WaitCheck] and the middleware do that.
+	// MaxWait lets a check of one rate, or of colocated rates, reserve tokens that refill within this time, as far as
+	// each max_wait allows. The caller has to sleep for Answer.Wait then. [Client.WaitCheck] and the middleware do that.
 	MaxWait time.Duration
 	// DryRun takes nothing, and returns the Allowed, RetryAfter and Wait that the check would get. The other
 	// numbers are those of a peek. It excludes Charge and a negative cost, and Look wins over it.
 	DryRun bool
+	// Pause pauses the key for this long, and takes nothing: see [Client.Pause]. Of Limits, it pauses those that have a
+	// max_pause. It excludes a cost, Charge, MaxWait and DryRun, unless Look is set, which ignores them. Set Look too if
+	// the duration can be 0, since the check would otherwise take tokens.
+	Pause time.Duration
 
 	standsIn bool // it is sent as a dry run, since a node may have applied it already: see once.go
 }
@@ -55,12 +60,21 @@ func (c *Check) limitAt(i int) string {
 	return cmp.Or(c.Limit, "default")
 }
 
+// size returns the number of its limits.
+func (c *Check) size() int { return max(len(c.Limits), 1) }
+
+// bucketAt names the bucket of one of its limits.
+func (c *Check) bucketAt(i int) bucketID { return bucketID{c.limitAt(i), c.keyAt(i)} }
+
+// rateAt names the bucket of one of its limits, with the plan.
+func (c *Check) rateAt(i int) rateID { return rateID{c.bucketAt(i), c.Plan} }
+
 // partsOf returns the answer of each of its limits. An older node describes only one, which then stands for all.
 func (c *Check) partsOf(a *Answer) []Answer {
 	if parts := a.Results(); parts != nil {
 		return parts
 	}
-	return slices.Repeat([]Answer{*a}, max(len(c.Limits), 1))
+	return slices.Repeat([]Answer{*a}, c.size())
 }
 
 // settles reports whether the check is a charge or a refund.
@@ -80,13 +94,16 @@ func (c *Check) keyAt(i int) string {
 // costAt returns the cost for one of Limits.
 func (c *Check) costAt(i int) int64 {
 	switch {
-	case c.Look:
+	case c.Look, c.Pause != 0:
 		return 0
 	case i >= 0 && i < len(c.Costs):
 		return c.Costs[i]
 	}
 	return cmp.Or(c.Cost, 1)
 }
+
+// costOf returns the cost for the limit that an answer describes.
+func (c *Check) costOf(a *Answer) int64 { return c.costAt(slices.Index(c.Limits, a.Limit)) }
 
 // sendsCosts reports whether the message for the check has a cost for each limit.
 func (c *Check) sendsCosts() bool { return len(c.Costs) > 0 && !c.Look }
@@ -108,7 +125,13 @@ func (c *Check) sign() int {
 
 // validate returns an error for the mistakes that a node could not see. All others are found by the node.
 func (c *Check) validate() error {
-	if c.sendsCosts() && c.Cost != 0 {
+	wantsMore := c.Cost != 0 || len(c.Costs) > 0 || c.Charge || c.MaxWait != 0 || c.DryRun
+	switch {
+	case c.Pause < 0:
+		return &Error{invalidArgument, fmt.Sprintf("Pause: %v is negative: expected a duration; tokenring key unlock ends a pause", c.Pause)}
+	case c.Pause > 0 && wantsMore && !c.Look: // a node that is too old for pauses would apply the rest
+		return &Error{invalidArgument, "Pause: a pause takes nothing: expected no Cost, Costs, Charge, MaxWait or DryRun"}
+	case c.sendsCosts() && c.Cost != 0:
 		return &Error{invalidArgument, "cost and costs exclude each other: expected one cost for all limits or a cost for each"}
 	}
 	return tooLong(c)
@@ -141,6 +164,9 @@ func (c *Check) request() *tokenringv1.CheckRequest {
 	}
 	if !c.Look {
 		r.MaxWaitMs = c.MaxWait.Milliseconds()
+	}
+	if c.Pause > 0 {
+		r.PauseMs = new((c.Pause - 1).Milliseconds() + 1) // rounds up without an overflow
 	}
 	if c.AnchorDay != 0 {
 		r.AnchorDay = new(int64(c.AnchorDay))

@@ -50,6 +50,14 @@
 // [Client.RoundTripper] does that for each request of an http.Client. Give the limit a max_wait that covers the queue of
 // all callers. Each then needs one check, and they are served first come, first served.
 //
+// # Sharing a vendor's limits
+//
+// [Client.WaitCheck] with Check.Limits and Check.Costs waits for several rates with one reservation, such as a vendor's
+// requests and tokens per minute. All but one of them need a colocate_with that names that one.
+//
+// If the vendor responds with 429 all the same, [Client.Pause] stops the key's callers in all processes. The limit needs a
+// max_pause. [Client.RoundTripper] then pauses the key by itself, for as long as the response says.
+//
 // # Dry runs and lockouts
 //
 // Check.DryRun returns the verdict that a check would get, and takes nothing. With it, a login can check first and count
@@ -75,11 +83,13 @@
 //     unreachable too, it allows the check unless Config.OnFailure is Deny. With Deny, it denies such a take in
 //     any case, since it may not have been counted.
 //   - A refund is not retried either. Config.OnFailure decides the response.
+//   - A pause is retried, since a repeat is harmless. If no node responds, it fails under every policy.
 //   - Other checks are retried. That can take tokens of a rate twice until they refill, or a second slot, but never
 //     allows more than the limit. The slot is released if the first response still arrives, and otherwise expires.
 //
-// If no node responds in time, a key that was denied stays denied until its retry time. For other keys Config.OnFailure
-// decides, and by default the client fails open. With Deny and Fail, a check that was refused in this way does not count later.
+// If no node responds in time, a key that was denied stays denied until its retry time, and a paused one until its pause ends.
+// For other keys Config.OnFailure decides, and by default the client fails open. With Deny and Fail, a check that was refused in
+// this way does not count later.
 //
 // Once no node has responded for a whole timeout, a circuit breaker opens: calls no longer wait, until a background probe
 // succeeds. Unless the policy is Fail, their charges and refunds are queued and sent then. Each one that is lost, or may be,
@@ -164,7 +174,7 @@ func (p Policy) answer(c *Check) Answer {
 
 // An Error says why a check was refused without a decision.
 type Error struct {
-	Code    string // invalid_argument, permission_denied, unknown_limit or unimplemented; of a lease, not_found
+	Code    string // invalid_argument, permission_denied, unknown_limit or unimplemented; of a lease, not_found; of a pause, unavailable
 	Message string // for humans
 }
 
@@ -174,6 +184,7 @@ const (
 	invalidArgument = "invalid_argument"
 	unknownLimit    = "unknown_limit"
 	unimplemented   = "unimplemented"
+	unavailable     = "unavailable"
 )
 
 // A Client calls the nodes of a cluster. It is safe for concurrent use.
@@ -199,6 +210,7 @@ type Client struct {
 	router     router
 	breaker    breaker
 	denials    denials
+	pauses     pauses
 	releases   releases
 	backlog    backlog
 	quotas     quotas
@@ -251,6 +263,7 @@ func newClient(c Config) *Client {
 	cl := &Client{onFailure: c.OnFailure, log: cmp.Or(c.Logger, slog.Default()), connected: make(chan struct{})}
 	cl.life, cl.end = context.WithCancel(context.Background())
 	cl.ready = sync.OnceFunc(func() { close(cl.connected) })
+	cl.waiting.NotBefore = cl.pauses.notBefore
 	cl.breaker.born = time.Now()
 	return cl
 }
@@ -347,7 +360,11 @@ func (c *Client) decide(ctx context.Context, checks []Check, answers []Answer) e
 func (c *Client) fallBack(checks []Check, answers []Answer, o outcome) error {
 	for _, at := range o.open {
 		check := &checks[at]
-		if denial, ok := c.denials.recall(check); ok {
+		if check.Pause > 0 { // no policy can stand in for it
+			answers[at] = Answer{Err: &Error{unavailable, "the key may not be paused, since no node has responded: " + c.troubles().Error()}}
+			continue
+		}
+		if denial, ok := c.recall(check); ok {
 			answers[at] = denial
 			continue
 		}
@@ -366,6 +383,15 @@ func (c *Client) fallBack(checks []Check, answers []Answer, o outcome) error {
 		c.log.Warn("rate limit not checked: no node answers, so Config.OnFailure decides", "error", fmt.Errorf("ask tokenring: %w", c.troubles()))
 	}
 	return nil
+}
+
+// recall returns the denial of a check whose key is known to be paused or denied.
+func (c *Client) recall(check *Check) (Answer, bool) {
+	i, end := c.pauses.latest(check)
+	if left := time.Until(end); left > 0 && !check.settles() {
+		return denial{until: left, paused: true}.answer(check, i, 0), true
+	}
+	return c.denials.recall(check)
 }
 
 // complain logs an error that callers do not see. There can be thousands a second, so it logs at most one

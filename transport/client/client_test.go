@@ -29,6 +29,7 @@ type fakeNode struct {
 	name     string
 	named    bool                    // its streams name it
 	itemizes bool                    // it knows costs and results; otherwise it ignores them, as older nodes do
+	pauses   bool                    // it knows pause_ms; otherwise it ignores it, as older nodes do
 	holder   func(key string) string // names the node that decides; nil for this one
 	messages atomic.Int64
 	last     atomic.Pointer[tokenringv1.CheckRequest]
@@ -118,6 +119,9 @@ func (n *fakeNode) answer(r *tokenringv1.CheckRequest) *tokenringv1.CheckRespons
 	}
 	if n.holder != nil {
 		a.Node = n.holder(a.Key)
+	}
+	if n.pauses {
+		a.CanPause, a.PausedForMs = true, r.GetPauseMs()
 	}
 	switch r.Limit {
 	case "banned":

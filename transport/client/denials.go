@@ -31,6 +31,7 @@ type denial struct {
 	until          time.Duration // since the epoch, or forever
 	minCost, burst int64
 	locked, banned bool
+	paused         bool // until is the end of a pause
 }
 
 const forever = time.Duration(math.MaxInt64)
@@ -42,7 +43,7 @@ var (
 
 // shardOf returns where the denial of one of a check's limits is kept.
 func (d *denials) shardOf(c *Check, i int) (*denialShard, uint64) {
-	hash := maphash.Comparable(denialSeed, rateID{bucketID{c.limitAt(i), c.keyAt(i)}, c.Plan})
+	hash := maphash.Comparable(denialSeed, c.rateAt(i))
 	return &d.shards[hash%denialShards], hash
 }
 
@@ -123,7 +124,7 @@ func (d *denials) recall(c *Check) (Answer, bool) {
 		return Answer{}, false
 	}
 	now := time.Since(epoch)
-	for i := range max(len(c.Limits), 1) {
+	for i := range c.size() {
 		s, hash := d.shardOf(c, i)
 		s.mu.Lock()
 		known, found := s.find(hash)
@@ -139,6 +140,9 @@ func (d denial) answer(c *Check, i int, now time.Duration) Answer {
 	a := Answer{Limit: c.limitAt(i), Key: c.keyAt(i), Burst: d.burst, RetryAfter: Never, Degraded: true, Locked: d.locked, Banned: d.banned}
 	if d.until != forever {
 		a.RetryAfter = d.until - now
+	}
+	if d.paused {
+		a.PausedFor = a.RetryAfter
 	}
 	if results := Allow.answer(c).Results(); results != nil {
 		results[i] = a

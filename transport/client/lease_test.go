@@ -36,13 +36,19 @@ var trustLoopback = identity.New(identity.Config{TrustedCallers: []netip.Prefix{
 // nodeWith returns a node that is alone, with the limits of a file, and its gRPC port.
 func nodeWith(t *testing.T, file string) (*node.Node, *grpcapi.Server) {
 	t.Helper()
+	return nodeWithOwners(t, file, nil)
+}
+
+// nodeWithOwners is nodeWith for a node in cluster mode. With nil, the node acts as in Redis mode.
+func nodeWithOwners(t *testing.T, file string, owners node.Holders) (*node.Node, *grpcapi.Server) {
+	t.Helper()
 	set, err := limits.Parse([]byte(file), limits.Allow)
 	if err != nil {
 		t.Fatal(err)
 	}
 	n := node.New(node.Config{
 		ID: "a", Boot: 1, Limits: set, Budget: time.Minute, Logger: slog.New(slog.DiscardHandler),
-		Store: node.Memory(bucket.New(bucket.Config{Shards: ring.Partitions})),
+		Store: node.Memory(bucket.New(bucket.Config{Shards: ring.Partitions})), Holders: owners,
 	})
 	n.Start()
 	s := grpcapi.New(grpcapi.Config{Limiter: n, Leases: n, Identity: trustLoopback})

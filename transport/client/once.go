@@ -128,7 +128,7 @@ func (c *Client) answerFromPeeks(checks []Check, answers []Answer, places []int)
 func (c *Client) answerFromPeek(check *Check, peek *Answer, spent map[bucketID]int64) Answer {
 	peeks, costAt := peek.Results(), check.costAt
 	if peeks == nil { // one limit, or an older node has described only one
-		peeks, costAt = []Answer{*peek}, func(int) int64 { return check.costAt(slices.Index(check.Limits, peek.Limit)) }
+		peeks, costAt = []Answer{*peek}, func(int) int64 { return check.costOf(peek) }
 	}
 	_, shadowed := c.quotas.find(check)
 	results, denied := make([]Answer, len(peeks)), -1
@@ -156,6 +156,7 @@ func (c *Client) answerFromPeek(check *Check, peek *Answer, spent map[bucketID]i
 	if denied >= 0 {
 		a = results[denied]
 	}
+	a.PausedFor, a.canPause = peek.PausedFor, peek.canPause // these cover all limits
 	if peek.results != nil {
 		a.results = &results
 	}
@@ -167,10 +168,10 @@ func inDoubt(peek *Answer, allowed, shadowed bool) Answer {
 	a := Answer{
 		Allowed: allowed || shadowed, ShadowDenied: !allowed && shadowed, Degraded: true,
 		Limit: peek.Limit, Key: peek.Key, Burst: peek.Burst, Node: peek.Node, Plan: peek.Plan, kind: peek.kind,
-		Locked: peek.Locked,
+		Locked: peek.Locked, PausedFor: peek.PausedFor, canPause: peek.canPause, shadow: peek.shadow,
 	}
 	if !a.Allowed {
-		a.RetryAfter = time.Second
+		a.RetryAfter = max(time.Second, a.PausedFor)
 	}
 	return a
 }

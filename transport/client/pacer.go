@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"sync"
 	"time"
 )
@@ -20,64 +21,122 @@ type lastSeen struct {
 	burst int64         // 0 if the rate is not known; -1 if nothing is denied
 	fill  time.Duration // of an empty bucket, or Never
 	full  time.Time     // when the bucket is full again
+	site  string        // the limit's colocate_with, or else its name
 }
 
-// learn remembers the rate and the level in an answer.
-func (p *pacer) learn(id rateID, a *Answer) {
+// learn remembers the rates and the levels in an answer.
+func (p *pacer) learn(c *Check, a *Answer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.update(id, a)
+	for i, part := range c.partsOf(a) {
+		p.update(c.rateAt(i), &part)
+	}
 }
 
-// reserve returns the wait for a check that a failure policy has allowed with this answer. If that is longer than left, it
-// reserves nothing.
-func (p *pacer) reserve(id rateID, a *Answer, cost int64, left time.Duration) (time.Duration, error) {
+// isPossible reports whether earlier answers show that a check can be allowed: its limits are colocated, and no cost exceeds
+// a burst.
+func (p *pacer) isPossible(c *Check) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	b := p.update(id, a)
-	fill, worth := time.Second, time.Second // one call per second
-	switch {
-	case b.burst < 0:
-		return 0, nil
-	case b.burst > 0 && cost > b.burst:
-		return 0, hopeless(&Answer{Limit: a.Limit, Burst: b.burst}, cost, Never, left)
-	case b.burst > 0 && b.fill > 0:
-		fill, worth = b.fill, time.Duration(float64(b.fill)/float64(b.burst)*float64(cost))
+	first := p.buckets[c.rateAt(0)]
+	for i := range c.size() {
+		b := p.buckets[c.rateAt(i)]
+		if b == nil || b.site != first.site || c.keyAt(i) != c.keyAt(0) {
+			return false
+		}
+		if b.burst >= 0 && c.costAt(i) > b.burst {
+			return false
+		}
 	}
-	now := time.Now()
-	untilFull := max(b.full.Sub(now), 0) + worth
-	wait := max(untilFull-fill, 0)
-	if err := hopeless(a, cost, wait, left); err != nil {
-		return 0, err
+	return true
+}
+
+// reserve returns the wait for a check that a failure policy has allowed with this answer: until its last limit has the
+// tokens. If that is longer than left, it reserves nothing.
+func (p *pacer) reserve(c *Check, a *Answer, known *pauses, left time.Duration) (time.Duration, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	type charge struct {
+		bucket *lastSeen
+		worth  time.Duration
 	}
-	b.full = now.Add(untilFull)
+	var charges []charge
+	now, wait := time.Now(), a.Wait
+	for i, part := range c.partsOf(a) {
+		b, cost := p.update(c.rateAt(i), &part), c.costAt(i)
+		if cost == 0 {
+			continue
+		}
+		if b.burst > 0 && cost > b.burst {
+			return 0, hopeless(&Answer{Limit: c.limitAt(i), Burst: b.burst}, cost, Never, left)
+		}
+		pauseEnd := known.endOf(c.bucketAt(i))
+		own := pauseEnd.Sub(now)
+		failsOpen := part.Degraded && part.Wait == 0
+		if failsOpen && b.burst >= 0 {
+			b.resumeAt(pauseEnd)
+			fill, worth := b.timesOf(cost)
+			own = max(own, max(b.full.Sub(now), 0)+worth-fill)
+			charges = append(charges, charge{b, worth})
+		}
+		if own > wait {
+			wait = own
+			if err := hopeless(&Answer{Limit: c.limitAt(i)}, cost, wait, left); err != nil {
+				return 0, err
+			}
+		}
+	}
+	// Each bucket is charged as of the common start. Otherwise it would refill during the wait, and allow a second burst.
+	for _, charged := range charges {
+		charged.bucket.fullNotBefore(now.Add(wait))
+		charged.bucket.full = charged.bucket.full.Add(charged.worth)
+	}
 	return wait, nil
 }
 
-// update is learn for a caller that holds the lock.
+// timesOf returns in which time the whole bucket refills, and in which a cost does.
+func (b *lastSeen) timesOf(cost int64) (fill, worth time.Duration) {
+	if b.burst <= 0 || b.fill <= 0 {
+		return time.Second, time.Second // one call per second
+	}
+	return b.fill, time.Duration(float64(b.fill) / float64(b.burst) * float64(cost))
+}
+
+// resumeAt leaves the bucket at most one token at the end of a pause, as an owner does.
+func (b *lastSeen) resumeAt(pauseEnd time.Time) {
+	fill, token := b.timesOf(1)
+	b.fullNotBefore(pauseEnd.Add(fill - token))
+}
+
+func (b *lastSeen) fullNotBefore(t time.Time) {
+	if t.After(b.full) {
+		b.full = t
+	}
+}
+
+// update remembers the answer of one limit. The caller holds the lock.
 func (p *pacer) update(id rateID, a *Answer) *lastSeen {
 	b := p.buckets[id]
 	if b == nil {
 		if p.buckets == nil {
 			p.buckets = map[rateID]*lastSeen{}
 		}
-		for other := range p.buckets { // forgets a random one
-			if len(p.buckets) < mostPaced {
-				break
-			}
-			delete(p.buckets, other)
-		}
+		makeRoom(p.buckets, mostPaced)
 		b = new(lastSeen)
 		p.buckets[id] = b
 	}
+	if a.Node == "" { // from Config.OnFailure
+		return b
+	}
+	b.site = cmp.Or(a.colocateWith, id.limit)
 	switch {
-	case a.Node == "": // from Config.OnFailure
 	case a.ShadowDenied:
 		b.burst = -1
 	case a.Degraded || a.FillTime <= 0:
 		b.burst, b.fill = a.Burst, a.FillTime
 	default:
-		*b = lastSeen{a.Burst, a.FillTime, time.Now().Add(a.ResetAfter)}
+		b.burst, b.fill = a.Burst, a.FillTime
+		b.full = time.Now().Add(a.ResetAfter)
 	}
 	return b
 }

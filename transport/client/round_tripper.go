@@ -1,7 +1,10 @@
 package client
 
 import (
+	"context"
 	"net/http"
+	"strconv"
+	"time"
 )
 
 // RoundTripperConfig says how [Client.RoundTripper] paces the requests of an http.Client. With the zero value, each request
@@ -12,8 +15,8 @@ type RoundTripperConfig struct {
 	// Key is the key for all requests, such as your account with a vendor. The default is the host of the request's URL,
 	// with the port if that has one.
 	Key string
-	// Choose, if not nil, may change the check for a request, such as its key, cost and MaxWait. It must not change the
-	// request. If it returns false, the request is sent without a check.
+	// Choose, if not nil, may change the check for a request, such as its key, cost and MaxWait, or set Limits and Costs
+	// to wait for several limits. It must not change the request. If it returns false, the request is sent without a check.
 	Choose func(r *http.Request, c *Check) bool
 	// Base sends the requests. The default is http.DefaultTransport.
 	Base http.RoundTripper
@@ -22,6 +25,11 @@ type RoundTripperConfig struct {
 // RoundTripper returns a transport that calls [Client.WaitCheck] before it sends a request, also for each redirect. The wait
 // counts towards the deadline of the request's context and the Timeout of the http.Client. If the wait fails, the request is
 // not sent, and the caller gets the error of WaitCheck.
+//
+// If the response has the status 429 and a limit of the check has a max_pause, the transport pauses the key: see
+// [Client.Pause]. The length is that in the header retry-after-ms, or else in Retry-After, as seconds or as a date. If neither
+// is usable, it is one second. The response is then returned unchanged, and the request is not sent again. A pause that
+// fails is logged.
 func (c *Client) RoundTripper(config RoundTripperConfig) http.RoundTripper {
 	return &roundTripper{c, config}
 }
@@ -36,17 +44,80 @@ func (t *roundTripper) RoundTrip(r *http.Request) (*http.Response, error) {
 	if check.Key == "" && r.URL != nil {
 		check.Key = r.URL.Host
 	}
-	if t.config.Choose == nil || t.config.Choose(r, &check) {
-		a, err := t.client.WaitCheck(r.Context(), check)
-		defer t.client.keep(&check, &a)() // an older node does not refuse a concurrency limit
-		if err != nil {
-			if r.Body != nil {
-				_ = r.Body.Close() // the error of the wait says more
-			}
-			return nil, err
-		}
+	if t.config.Choose != nil && !t.config.Choose(r, &check) {
+		return t.base().RoundTrip(r)
 	}
-	return t.base().RoundTrip(r)
+	a, err := t.client.WaitCheck(r.Context(), check)
+	defer t.client.keep(&check, &a)() // an older node does not refuse a concurrency limit
+	if err != nil {
+		if r.Body != nil {
+			_ = r.Body.Close() // the error of the wait says more
+		}
+		return nil, err
+	}
+	response, err := t.base().RoundTrip(r)
+	if err == nil && a.canPause && response.StatusCode == http.StatusTooManyRequests {
+		t.pause(r.Context(), check.clone(), retryAfter(response.Header))
+	}
+	return response, err
+}
+
+// pause pauses the key of a check. It waits for the node, so that the caller's next request finds the pause. If ctx ends first,
+// the pause is still sent, since other callers need it.
+func (t *roundTripper) pause(ctx context.Context, check Check, d time.Duration) {
+	if d == 0 {
+		return
+	}
+	check.Look, check.Pause = true, d
+	done := make(chan struct{})
+	go func() { // ends within Config.Timeout
+		defer close(done)
+		if _, err := t.client.Check(context.WithoutCancel(ctx), check); err != nil && t.client.mayComplain() {
+			t.client.log.Warn("the key was not paused after a 429", "error", err)
+		}
+	}()
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+}
+
+const (
+	// defaultPause is the pause after a 429 that does not say when to retry.
+	defaultPause = time.Second
+	// absurdPause is the shortest retry time that counts as a mistake, such as a Unix time in place of seconds.
+	absurdPause = 366 * 24 * time.Hour
+)
+
+// retryAfter returns how long the headers of a 429 ask callers to wait. It is 0 only if they say so.
+func retryAfter(h http.Header) time.Duration {
+	if d, ok := parseDelay(h.Get("Retry-After-Ms"), time.Millisecond); ok {
+		return d
+	}
+	if d, ok := parseDelay(h.Get("Retry-After"), time.Second); ok {
+		return d
+	}
+	date, err := http.ParseTime(h.Get("Retry-After"))
+	if err != nil {
+		return defaultPause
+	}
+	now, err := http.ParseTime(h.Get("Date")) // the vendor's clock may differ from ours
+	if err != nil {
+		now = time.Now()
+	}
+	if d := date.Sub(now); d > 0 && d < absurdPause {
+		return d
+	}
+	return defaultPause
+}
+
+// parseDelay parses a number of units, which may have a fraction.
+func parseDelay(text string, unit time.Duration) (d time.Duration, ok bool) {
+	n, err := strconv.ParseFloat(text, 64)
+	if plausible := n >= 0 && n < float64(absurdPause/unit); err != nil || !plausible { // NaN is not plausible
+		return 0, false
+	}
+	return time.Duration(n * float64(unit)), true
 }
 
 // CloseIdleConnections is called by the method of http.Client with this name.

@@ -1,6 +1,8 @@
 package client
 
 import (
+	"cmp"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -21,9 +23,32 @@ import (
 // All checks for a busy key go to one node in this way, and it has to read all of them. If its answers come much
 // later than those of nodes in turn, they take turns again.
 
-// routes has the link to the node that decides for each partition, or nil if the client does not know the way. It never changes, so
-// all checks of a call use the same one.
-type routes [ring.Partitions]*link
+// routes is what the client knows about owners. It never changes, so all checks of a call use the same one.
+type routes struct {
+	owners      [ring.Partitions]*link // nil if the client does not know the way
+	colocations map[string]string      // the colocate_with of each limit whose last response had one
+}
+
+// mostColocations bounds routes.colocations, from which no response removes a limit that was deleted.
+const mostColocations = 4096
+
+// placementOf returns the name that, together with a key, gives the partition of a limit's bucket.
+func (r *routes) placementOf(limit string) string {
+	if r == nil {
+		return limit
+	}
+	return cmp.Or(r.colocations[limit], limit)
+}
+
+// hasOneOwner reports whether all buckets of a check are known to be in one partition.
+func (r *routes) hasOneOwner(c *Check) bool {
+	for i := 1; i < len(c.Limits); i++ {
+		if c.keyAt(i) != c.keyAt(0) || r.placementOf(c.Limits[i]) != r.placementOf(c.Limits[0]) {
+			return false
+		}
+	}
+	return true
+}
 
 // A router knows which way to send a check. Nodes may divide keys into partitions in another way than this
 // program. The routes are then often wrong, and the checks are decided all the same.
@@ -52,20 +77,11 @@ func (p *pace) learn(took time.Duration) {
 
 // routeOf returns the way to the node that decides for a check. Of several limits the first one counts.
 func (r *routes) routeOf(c *Check) *link {
-	limit, key := c.Limit, c.Key
-	if len(c.Limits) > 0 {
-		limit = c.Limits[0]
-	}
-	if len(c.Keys) > 0 {
-		key = c.Keys[0]
-	}
+	key := c.keyAt(0)
 	if r == nil || key == "" { // the nodes know the address of this service, and it does not
 		return nil
 	}
-	if limit == "" {
-		limit = "default"
-	}
-	return r[ring.Partition(limit, key)]
+	return r.owners[ring.Partition(r.placementOf(c.limitAt(0)), key)]
 }
 
 // linkOf returns the link of a route if it is the better way, and nil if nodes should take turns.
@@ -83,13 +99,20 @@ func (c *Client) linkOf(l *link) *link {
 // learn notes which node has decided. Answers without a bucket name the node that was asked.
 func (c *Client) learn(a *Answer, asked *link) {
 	links := c.allLinks()
-	if len(links) == 1 || a.Err != nil || a.Degraded || !a.hasBucket() || a.Key == "" {
+	if len(links) == 1 || a.Err != nil {
 		return
 	}
-	partition := ring.Partition(a.Limit, a.Key)
+	now, placement := c.router.latest.Load(), cmp.Or(a.colocateWith, a.Limit)
+	if now.placementOf(a.Limit) != placement {
+		c.router.edit(func(r *routes) { r.setColocation(a.Limit, a.colocateWith) })
+	}
+	if a.Degraded || !a.hasBucket() || a.Key == "" {
+		return
+	}
+	partition := ring.Partition(placement, a.Key)
 	var known *link
-	if now := c.router.latest.Load(); now != nil {
-		known = now[partition]
+	if now != nil {
+		known = now.owners[partition]
 	}
 	if known != nil && known.leadsTo(a.Node) {
 		return
@@ -101,19 +124,42 @@ func (c *Client) learn(a *Answer, asked *link) {
 		next = links[at]
 	}
 	if next != known {
-		c.router.set(partition, next)
+		c.router.edit(func(r *routes) { r.owners[partition] = next })
 	}
 }
 
-func (r *router) set(partition int, to *link) {
+// edit replaces the routes with a changed copy.
+func (r *router) edit(change func(*routes)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	next := new(routes)
 	if now := r.latest.Load(); now != nil {
 		*next = *now
 	}
-	next[partition] = to
+	change(next)
 	r.latest.Store(next)
+}
+
+// setColocation records the colocate_with of a limit, which may be "". It copies the map, since older routes share it.
+func (r *routes) setColocation(limit, with string) {
+	next := map[string]string{}
+	maps.Copy(next, r.colocations)
+	delete(next, limit)
+	if with != "" {
+		makeRoom(next, mostColocations)
+		next[limit] = with
+	}
+	r.colocations = next
+}
+
+// makeRoom deletes random entries of a map until it has fewer than most.
+func makeRoom[K comparable, V any](m map[K]V, most int) {
+	for key := range m {
+		if len(m) < most {
+			return
+		}
+		delete(m, key)
+	}
 }
 
 // leadsTo reports whether the stream of a link ends at this node. It is false before the first answer.
@@ -138,13 +184,13 @@ type group struct {
 	abandoned []abandoned
 }
 
-// isDivided reports whether the checks of a call may go different ways. A check of several limits has several buckets, whose
-// checks could then not stay in their order.
+// isDivided reports whether the checks of a call may go different ways. If one has buckets in several partitions, the
+// checks of these buckets could then not stay in their order.
 func (c *Client) isDivided(now *routes, checks []Check, open []int) bool {
 	if now == nil || len(open) == 1 || len(c.allLinks()) == 1 {
 		return false
 	}
-	return !slices.ContainsFunc(open, func(at int) bool { return len(checks[at].Limits) > 0 })
+	return !slices.ContainsFunc(open, func(at int) bool { return !now.hasOneOwner(&checks[at]) })
 }
 
 // groups divides the checks of a call by the nodes that decide for them. Checks of one bucket stay together, and so

@@ -6,43 +6,59 @@ import (
 	"time"
 )
 
-// longestTurn is the longest retry time for which a waiter keeps its turn. A reset or an edit can end a longer wait early,
-// and the sleeper would then hold up the waiters behind it.
+// longestTurn is the longest time for which a waiter holds up others without a check. A reset or an edit can end a longer wait
+// early.
 const longestTurn = time.Second
 
-// turns lets the waiters of a bucket check one at a time and in their order, once one of them was denied.
+// turns lets the waiters of a bucket check one at a time and in their order, once one of them was denied. A waiter with
+// several limits needs the turn of each, since any caller of one of them could starve it.
 type turns struct {
-	mu     sync.Mutex // guards queues, and their waiters and cost
+	mu     sync.Mutex // guards queues, and their waiters
 	queues map[rateID]*queue
 }
 
 type queue struct {
 	turn    chan struct{} // full while a waiter has the turn
 	waiters int           // including that one
-	cost    int64         // the highest that has joined
 }
 
-// busy reports whether waiters are queued, and one has had at least this cost. So the cost is within the burst.
-func (t *turns) busy(id rateID, cost int64) bool {
+// longest returns the number of waiters in the longest queue of these buckets.
+func (t *turns) longest(ids []rateID) (waiters int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	q := t.queues[id]
-	return q != nil && cost <= q.cost
-}
-
-// await blocks until it is the caller's turn, and returns the function that ends the turn.
-func (t *turns) await(ctx context.Context, id rateID, cost int64) (end func(), err error) {
-	q := t.join(id, cost)
-	select {
-	case q.turn <- struct{}{}:
-		return func() { <-q.turn; t.leave(id, q) }, nil
-	case <-ctx.Done():
-		t.leave(id, q)
-		return nil, ctx.Err()
+	for _, id := range ids {
+		if q := t.queues[id]; q != nil {
+			waiters = max(waiters, q.waiters)
+		}
 	}
+	return waiters
 }
 
-func (t *turns) join(id rateID, cost int64) *queue {
+// await blocks until it is the caller's turn for all buckets, and returns the function that ends the turn. ids must be
+// distinct and sorted, so that two callers cannot wait for each other.
+func (t *turns) await(ctx context.Context, ids []rateID) (end func(), err error) {
+	var held []*queue
+	end = func() {
+		for i, q := range held {
+			<-q.turn
+			t.leave(ids[i], q)
+		}
+	}
+	for _, id := range ids {
+		q := t.join(id)
+		select {
+		case q.turn <- struct{}{}:
+			held = append(held, q)
+		case <-ctx.Done():
+			t.leave(id, q)
+			end()
+			return nil, ctx.Err()
+		}
+	}
+	return end, nil
+}
+
+func (t *turns) join(id rateID) *queue {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.queues == nil {
@@ -53,7 +69,7 @@ func (t *turns) join(id rateID, cost int64) *queue {
 		q = &queue{turn: make(chan struct{}, 1)}
 		t.queues[id] = q
 	}
-	q.waiters, q.cost = q.waiters+1, max(q.cost, cost)
+	q.waiters++
 	return q
 }
 

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -34,20 +36,27 @@ func (c *Client) WaitN(ctx context.Context, limit, key string, n int64) error {
 	return err
 }
 
-// WaitCheck blocks until a check of one rate is allowed, and returns the last answer. One check reserves the tokens, and the
+// WaitCheck blocks until a check of rates is allowed, and returns the last answer. One check reserves the tokens, and the
 // call sleeps until they are there. It waits as long as needed, unless ctx has a deadline or check.MaxWait is set.
 //
-// It returns an error at once, and takes nothing, if ctx is done, if the cost exceeds the burst ([ErrNever]), or if the wait
+// Several limits, each with its own cost, share one reservation and one sleep. They need one key, and must be colocated: all
+// but one have a colocate_with that names that one. The smallest max_wait applies.
+//
+// It returns an error at once, and takes nothing, if ctx is done, if a cost exceeds its burst ([ErrNever]), or if the wait
 // would pass the deadline or check.MaxWait ([ErrWaitTooLong]). If ctx ends during the sleep, it returns the error of ctx.
-// The reservation is not refunded then, but its start time goes to a later call of this client with the same key and cost.
-// Quotas, windows, concurrency limits and several limits have no reservations, and get an [*Error].
+// The reservation is not refunded then, but its start time goes to a later call of this client with the same key and costs.
+// Quotas, windows and concurrency limits have no reservations, and get an [*Error]. So do several limits that are not
+// colocated, in Redis mode, or on nodes that are too old.
+//
+// The call waits for the end of a pause. If this client learns during the sleep that the start time is inside a pause, the
+// call forfeits its reservation at that time, and makes a new one.
 //
 // If the wait exceeds the limit's max_wait, or the limit has none, or the node is too old for reservations, the call sleeps
 // for the retry time and checks again. That takes more checks, different clients are not served in the order of their
 // arrival, and a call may reach its deadline while others go first. If the limit has a lockout, the denial locks the key.
 //
 // If no node responds, Config.OnFailure decides. Fail returns its error, and Deny tries again every second. Allow paces the
-// calls of this client at the last rate that it has seen for the key, or else at one per second, so several processes can
+// calls of this client at the last rates that it has seen for the key, or else at one per second, so several processes can
 // exceed the limit together. The same pace applies while a node fails open without a wait.
 func (c *Client) WaitCheck(ctx context.Context, check Check) (Answer, error) {
 	if err := ctx.Err(); err != nil {
@@ -55,28 +64,43 @@ func (c *Client) WaitCheck(ctx context.Context, check Check) (Answer, error) {
 	}
 	switch {
 	case check.sign() <= 0 || check.Charge:
-		return Answer{}, &Error{invalidArgument, "a peek, dry run, charge or refund never waits: expected a check that takes tokens"}
+		return Answer{}, &Error{invalidArgument, "a peek, dry run, charge, refund or pause never waits: expected a check that takes tokens"}
 	case check.MaxWait < 0:
 		return Answer{}, &Error{invalidArgument, fmt.Sprintf("MaxWait: %v is negative: expected a duration, or 0 for no bound", check.MaxWait)}
 	}
-	w := waiter{c: c, check: check, id: rateID{bucketID{limitsOf(&check), check.keyAt(0)}, check.Plan}, bounded: ctx}
+	w := waiter{c: c, check: check, ids: ratesOf(&check), bounded: ctx}
 	if check.MaxWait > 0 {
 		var cancel context.CancelFunc
 		w.bounded, cancel = context.WithTimeout(ctx, check.MaxWait)
 		defer cancel()
 	}
+	for {
+		a, err := w.waitOnce(ctx)
+		// A start inside a pause would only earn another 429.
+		if err != nil || !time.Now().Before(c.pauses.earliestStart(&check)) {
+			return a, err
+		}
+	}
+}
+
+// waitOnce gets a start time, and sleeps until then.
+func (w *waiter) waitOnce(ctx context.Context) (Answer, error) {
+	w.ticket = nil
 	a, err := w.reserve(ctx)
 	if err != nil {
 		return a, err
 	}
-	if !a.Degraded || a.Wait > 0 {
-		c.pacer.learn(w.id, &a)
-	} else if a.Wait, err = c.pacer.reserve(w.id, &a, check.costAt(0), timeLeft(w.bounded)); err != nil {
+	if a.Degraded {
+		a.Wait, err = w.c.pacer.reserve(&w.check, &a, &w.c.pauses, timeLeft(w.bounded))
+	} else {
+		w.c.pacer.learn(&w.check, &a)
+	}
+	if err != nil {
 		a.Allowed = false
 		return a, err
 	}
 	if w.ticket == nil && a.Wait > 0 {
-		w.ticket = c.waiting.Join(w.line(&a), a.Wait)
+		w.ticket = w.c.waiting.Join(w.line(&a), a.Wait)
 	}
 	return a, w.await(ctx)
 }
@@ -87,19 +111,44 @@ type rateID struct {
 	plan string
 }
 
+// ratesOf returns the buckets from which a check takes tokens, sorted by limit. A limit that is named twice counts once.
+func ratesOf(c *Check) (ids []rateID) {
+	var names []string
+	for i := range c.size() {
+		if c.costAt(i) > 0 {
+			names = append(names, c.limitAt(i))
+		}
+	}
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		ids = append(ids, rateID{bucketID{name, c.keyAt(0)}, c.Plan})
+	}
+	return ids
+}
+
 // A waiter is one call of WaitCheck.
 type waiter struct {
 	c     *Client
 	check Check
-	id    rateID
+	ids   []rateID // see ratesOf
 	// bounded also ends with the caller's MaxWait, which bounds the sleeps but must not abort a check.
 	bounded context.Context
 	endTurn func()           // nil unless it is the turn of this waiter
 	ticket  *waitlist.Ticket // nil until it has a start time to wait for
 }
 
+// line names the reservations that can replace that of this waiter: those of the same limits in any order, with the same costs.
 func (w *waiter) line(a *Answer) waitlist.Line {
-	return waitlist.Line{Limit: w.id.limit, Key: w.id.key, Cost: w.check.costAt(0), Burst: a.Burst, FillTime: a.FillTime}
+	line := waitlist.Line{Key: w.check.keyAt(0)}
+	parts := w.check.partsOf(a)
+	var names []string
+	for _, id := range w.ids {
+		i := max(slices.Index(w.check.Limits, id.limit), 0)
+		names = append(names, id.limit)
+		line.Terms += fmt.Sprintln(w.check.costAt(i), parts[i].Burst, parts[i].FillTime)
+	}
+	line.Limit = strings.Join(names, ",")
+	return line
 }
 
 // standby turns a denial into a reservation, if another caller has abandoned one.
@@ -108,12 +157,20 @@ func (w *waiter) standby(a *Answer) bool {
 		return false
 	}
 	w.ticket = w.c.waiting.Standby(w.line(a), w.check.MaxWait)
-	if w.ticket != nil {
+	if w.ticket == nil {
+		return false
+	}
+	wait := max(time.Until(w.ticket.Start()), 0)
+	allow := func(a *Answer) {
 		a.Allowed = true
 		a.RetryAfter = 0
-		a.Wait = max(time.Until(w.ticket.Start()), 0)
+		a.Wait = wait
 	}
-	return a.Allowed
+	allow(a)
+	for i := range a.Results() {
+		allow(&a.Results()[i])
+	}
+	return true
 }
 
 // await returns at the start time or when ctx ends, with the error of ctx.
@@ -137,8 +194,9 @@ func (w *waiter) await(ctx context.Context) error {
 func (w *waiter) reserve(ctx context.Context) (Answer, error) {
 	defer w.leave()
 	// Callers in a loop would otherwise take each free reservation, and starve those that were denied. One that is short of
-	// time checks first, so that it can fail at once.
-	if timeLeft(w.bounded) > longestTurn && w.c.turns.busy(w.id, w.check.costAt(0)) {
+	// time, or that a node may refuse, checks first, so that it can fail at once.
+	othersWait := w.c.turns.longest(w.ids) > 0
+	if othersWait && timeLeft(w.bounded) > longestTurn && w.c.pacer.isPossible(&w.check) {
 		if err := w.takeTurn(); err != nil {
 			return Answer{}, w.ended(ctx)
 		}
@@ -157,11 +215,11 @@ func (w *waiter) reserve(ctx context.Context) (Answer, error) {
 		case w.standby(&a):
 			return a, nil
 		}
-		w.c.pacer.learn(w.id, &a)
-		if err := hopeless(&a, w.check.costAt(0), a.RetryAfter, timeLeft(w.bounded)); err != nil {
+		w.c.pacer.learn(&w.check, &a)
+		if err := hopeless(&a, w.check.costOf(&a), a.RetryAfter, timeLeft(w.bounded)); err != nil {
 			return a, err
 		}
-		if err := w.pause(a.RetryAfter, denials); err != nil {
+		if err := w.backOff(&a, denials); err != nil {
 			return a, w.ended(ctx)
 		}
 	}
@@ -169,7 +227,7 @@ func (w *waiter) reserve(ctx context.Context) (Answer, error) {
 
 // ended returns the error for a waiter whose time has run out between checks.
 func (w *waiter) ended(ctx context.Context) error {
-	return cmp.Or(ctx.Err(), fmt.Errorf("wait for limit %q: %w: other callers were first", cmp.Or(w.id.limit, "default"), ErrWaitTooLong))
+	return cmp.Or(ctx.Err(), fmt.Errorf("wait for limit %q: %w: other callers were first", cmp.Or(limitsOf(&w.check), "default"), ErrWaitTooLong))
 }
 
 // hopeless returns an error if tokens that come after a wait, which may be Never, are of no use to a caller.
@@ -185,23 +243,40 @@ func hopeless(a *Answer, cost int64, wait, left time.Duration) error {
 	return nil
 }
 
-// pause sleeps after a denial. All denied callers get the same retry time, and most would be denied again. So those of one
+// backOff sleeps after a denial. All denied callers get the same retry time, and most would be denied again. So those of one
 // client take turns, and a random delay that grows with each denial spreads out those of different clients.
-func (w *waiter) pause(retry time.Duration, denials int) error {
+func (w *waiter) backOff(denial *Answer, denials int) error {
+	retry := denial.RetryAfter
 	spread := min(retry/20, time.Second) + time.Millisecond<<min(denials, 8)
 	spread = min(spread, (timeLeft(w.bounded)-retry)/2)
 	due := time.Now().Add(retry + rand.N(max(spread, 1)))
-	if retry > longestTurn {
+	if retry > longestTurn && !w.canStarve(denial) {
 		w.leave()
-	} else if err := w.takeTurn(); err != nil {
+		return sleep(w.bounded, time.Until(due))
+	}
+	if err := w.takeTurn(); err != nil {
 		return err
+	}
+	for retry > longestTurn && time.Until(due) > longestTurn {
+		if err := sleep(w.bounded, longestTurn); err != nil {
+			return err
+		}
+		if holdsUpOthers := w.c.turns.longest(w.ids) > 1; holdsUpOthers {
+			return nil
+		}
 	}
 	return sleep(w.bounded, time.Until(due))
 }
 
+// canStarve reports whether callers with smaller costs could take the tokens that a denied waiter needs, before it has enough.
+func (w *waiter) canStarve(denial *Answer) bool {
+	deniesAll := denial.Locked || denial.Banned || denial.PausedFor > 0
+	return !deniesAll && (w.check.costOf(denial) > 1 || len(w.ids) > 1)
+}
+
 func (w *waiter) takeTurn() (err error) {
 	if w.endTurn == nil {
-		w.endTurn, err = w.c.turns.await(w.bounded, w.id, w.check.costAt(0))
+		w.endTurn, err = w.c.turns.await(w.bounded, w.ids)
 	}
 	return err
 }

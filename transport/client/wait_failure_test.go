@@ -122,3 +122,33 @@ func TestDryRunAtAnOlderNode(t *testing.T) {
 		}
 	}
 }
+
+// The stalled node may have reserved the tokens. After a dry run, the other node gets the whole check, unless a limit has a
+// lockout. The late response is refunded for each limit only if the caller was not served by it.
+func TestLostWaitForSeveralLimits(t *testing.T) {
+	for limits, repeated := range map[string]int64{"api,other": 6, "api,lockout": 0} {
+		synctest.Test(t, func(t *testing.T) {
+			stalled, healthy := &fakeNode{name: "a", itemizes: true}, &fakeNode{name: "b", itemizes: true}
+			c := startPair(t, stalled, healthy, Config{OnFailure: Deny, Logger: slog.New(slog.DiscardHandler)})
+			synctest.Wait()
+			resume := stalled.stall()
+			check := withCosts(limits, 1, 5)
+			check.MaxWait = 900 * time.Millisecond
+			c.next.Store(1) // the stalled node is next
+			_, err := c.WaitCheck(t.Context(), check)
+			if served := repeated > 0; (err == nil) != served || healthy.spent.Load() != repeated || healthy.messages.Load() == 0 {
+				t.Errorf("%s: %v, and the other node took %d tokens, expected %d", limits, err, healthy.spent.Load(), repeated)
+			}
+			if last := healthy.last.Load(); repeated > 0 && last.MaxWaitMs == 0 {
+				t.Errorf("%s: the repeat reserves nothing: %v", limits, last)
+			}
+			resume()
+			if err := c.Close(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			if total := stalled.spent.Load() + healthy.spent.Load(); stalled.messages.Load() == 0 || total != repeated {
+				t.Errorf("%s: %d tokens count in the end, expected %d", limits, total, repeated)
+			}
+		})
+	}
+}

@@ -31,10 +31,16 @@ type Line struct {
 	// The parameters of the rate, so that a vacancy does not outlast an edit or a change of plan.
 	Burst    int64
 	FillTime time.Duration
+	// Terms replaces the three numbers if Limit names several limits. It is any text that has them for each limit.
+	Terms string
 }
 
 // A List has the waiting callers of a process. The zero value is empty. It is safe for concurrent use.
 type List struct {
+	// NotBefore, if not nil, returns the time before which the vacancies of a line stay unused, such as the end of a pause. It
+	// is called with the list's lock held.
+	NotBefore func(Line) time.Time
+
 	mu        sync.Mutex      // guards what follows, and all queues and tickets
 	queues    map[Line]*queue // none is empty
 	vacancies int
@@ -81,7 +87,7 @@ func (l *List) Standby(line Line, maxWait time.Duration) *Ticket {
 		return nil
 	}
 	within, _ := slices.BinarySearchFunc(q.vacant, time.Now().Add(maxWait+1), time.Time.Compare)
-	if within == 0 {
+	if within == 0 || !l.isUsable(q, q.vacant[within-1]) {
 		return nil
 	}
 	defer l.update(q)
@@ -126,6 +132,9 @@ func (l *List) promote(q *queue) {
 	next := q.tickets.Back()
 	for now := time.Now(); len(q.vacant) > 0 && !q.vacant[0].After(now); {
 		start := l.occupy(q, 0)
+		if !l.isUsable(q, start) {
+			continue
+		}
 		for ; next != nil; next = next.Prev() {
 			// Stop fails if the caller has been woken for its own start time.
 			if t := next.Value.(*Ticket); t.start.After(now) && t.timer.Stop() {
@@ -140,6 +149,10 @@ func (l *List) promote(q *queue) {
 }
 
 // The following methods need l.mu.
+
+func (l *List) isUsable(q *queue, start time.Time) bool {
+	return l.NotBefore == nil || !start.Before(l.NotBefore(q.line))
+}
 
 func (l *List) issue(q *queue, start time.Time) *Ticket {
 	t := &Ticket{list: l, queue: q, start: start, timer: time.NewTimer(time.Until(start))}
