@@ -267,6 +267,11 @@ func TestClientsBesideAnOldNode(t *testing.T) {
 		for _, run := range []scenario{plansAndCosts, dryRun, waiting, estimates, renewal} {
 			run(t, c, n)
 		}
+		lenient, both := b.connect(d, "allow", 1), check{Limits: []string{"rps", "twenty"}, Key: "old"}
+		paused, waited := lenient.pause(both, time.Minute), lenient.call("wait", both)
+		if paused.Failure != "invalid_argument" || waited.Failure != "invalid_argument" || peek(t, n, "rps", d.key("old")).Remaining != 5 {
+			t.Errorf("a pause: %+v, and a wait for two limits: %+v, expected refusals that take nothing", paused, waited)
+		}
 		b.lose.Store(&loss)
 		if r := c.call("check", check{Limit: "quota", Key: "k"}); r.Failure != "in doubt" || peek(t, n, "quota", d.key("k")).Used != 1 {
 			t.Errorf("a take whose response was lost: %+v, expected it to count once", r)

@@ -34,10 +34,13 @@ function start(c) {
   }
   if (c.op === "leave") return slots.get(c.of)();
   if (c.op === "settle") return client.settle(results.get(c.of), c.used ?? 0, { limit: sent.limit });
+  if (c.op === "pause") return client.pause({ ...check, duration: c.pause_ms });
   return client[c.op](check);
 }
 
-const describe = (r) => ({ ...r, retry_after_ms: r.retryAfterMs === null ? -1 : r.retryAfterMs, results: r.results?.map(describe) });
+const describe = (r) => ({
+  ...r, retry_after_ms: r.retryAfterMs === null ? -1 : r.retryAfterMs, paused_for_ms: r.pausedForMs, results: r.results?.map(describe),
+});
 
 createInterface({ input: process.stdin }).on("line", async (line) => {
   const c = JSON.parse(line);

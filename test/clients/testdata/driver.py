@@ -56,6 +56,8 @@ def start(c):
         return slot.__aexit__(None, None, None) if ASYNC else slot.__exit__(None, None, None)
     if c["op"] == "settle":
         return client.settle(results[c["of"]], c.get("used", 0), limit=check.get("limit"))
+    if c["op"] == "pause":
+        return client.pause(*args, c["pause_ms"] / 1000)
     if c["op"] == "wait" and "max_wait_ms" in check:
         options["timeout"] = check["max_wait_ms"] / 1000
     return getattr(client, c["op"])(*args, **options)
@@ -63,6 +65,7 @@ def start(c):
 
 def describe(r):
     fields = {name: getattr(r, name) for name in ("allowed", "limit", "key", "burst", "remaining", "degraded", "used", "plan", "locked", "period")}
+    fields["paused_for_ms"] = round(r.paused_for * 1000)
     return {**fields, "retry_after_ms": -1 if r.retry_after is None else round(r.retry_after * 1000), "results": list(map(describe, r.results))}
 
 

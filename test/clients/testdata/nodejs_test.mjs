@@ -194,3 +194,60 @@ test("the fake client", async () => {
   await fake.settle(await fake.check({ limit: "api", key: "b", cost: 100 }), 30);
   assert.deepEqual(fake.calls.map((call) => [call.operation, call.costs]), [["check", [100]], ["refund", [70]]]);
 });
+
+test("the durations of a pause", async () => {
+  const fake = new FakeClient(), sent = async (time) => (await fake.pause({ limit: "api", key: "k", ...time }), fake.calls.at(-1));
+  for (const [time, ms] of [
+    [{ duration: 30 }, 30], [{ duration: 0.1 }, 1], [{ duration: 0 }, 0], [{ duration: Infinity }, 86400e3], [{ retryAfter: " 30 " }, 30e3],
+    [{ retryAfter: "2.007" }, 2007], [{ retryAfter: "Sun, 06 Nov 1994 08:49:37 GMT" }, 0], [{ retryAfter: "Sun Nov  6 08:49:37 1994" }, 0],
+  ]) {
+    const { operation, costs, duration } = await sent(time);
+    assert.deepEqual([operation, costs, duration], ["pause", [0], ms]);
+  }
+  const { duration } = await sent({ retryAfter: new Date(Date.now() + 3600e3).toUTCString() });
+  assert.ok(duration > 3000e3 && duration <= 3600e3, `${duration}`);
+  for (const wrong of [undefined, null, -1, NaN, "30"]) await assert.rejects(sent({ duration: wrong }), /duration: expected milliseconds/);
+  for (const wrong of [undefined, null, 30, "", "-5", "soon", "30s", "Sun, 99 Nov 1994 08:49:37 GMT"]) {
+    await assert.rejects(sent({ retryAfter: wrong }), /retryAfter: .*expected/);
+  }
+  await assert.rejects(sent({ duration: 1, retryAfter: "1" }), /excludes/);
+  await assert.rejects(sent({ duration: 1, cost: 1 }), /unknown field cost/);
+});
+
+test("a pause of the fake client", async () => {
+  const fake = new FakeClient({ limits: { tokens: 10 }, logger }), both = { limit: ["requests", "tokens"], key: "a" };
+  assert.equal((await fake.wait({ ...both, cost: [1, 7] })).results[1].remaining, 3);
+  await fake.pause({ limit: "tokens", key: "a", duration: 3600e3 });
+  assert.ok((await fake.pause({ limit: "tokens", key: "a", duration: 1 })).pausedForMs > 3000e3);
+  await assert.rejects(fake.wait({ ...both, timeout: 60e3 }), /denied by limit "tokens"/);
+  assert.ok((await fake.check({ ...both, key: "b" })).allowed);
+  fake.fail();
+  await assert.rejects(fake.pause({ ...both, duration: 1 }), { name: "Unavailable" });
+  fake.reset();
+  assert.ok((await fake.check(both)).allowed);
+});
+
+test("an aborted wait passes its turn on", async () => {
+  const fake = new FakeClient(), controls = [new AbortController(), new AbortController()];
+  const wait = (cost) => fake.wait({ limit: "api", key: "k", cost, signal: controls[cost - 1]?.signal });
+  fake.deny("api", "k", { retryAfterMs: 3600e3 });
+  const first = wait(1);
+  await new Promise(setImmediate);
+  const second = wait(2), third = wait(3);
+  fake.reset();
+  for (const [at, waiting] of [[1, second], [0, first]]) {
+    controls[at].abort();
+    await assert.rejects(waiting, { name: "AbortError" });
+  }
+  assert.deepEqual([(await third).allowed, fake.calls.map((call) => call.costs)], [true, [[3]]]);
+});
+
+test("a long wait does not hold up the line once its pause has ended", async () => {
+  const fake = new FakeClient(), one = { limit: "api", key: "k" }, signal = AbortSignal.timeout(60e3);
+  await fake.pause({ ...one, duration: 3600e3 });
+  const first = fake.wait({ ...one, signal });
+  await new Promise(setImmediate);
+  fake.reset();
+  await Promise.all([first, fake.wait({ ...one, cost: 2, signal })]);
+  assert.deepEqual(fake.calls.map((call) => call.costs), [[1], [2]]);
+});

@@ -1,6 +1,7 @@
 """What only the Python package has to get right. NODE is the URL of a node."""
 
 import asyncio
+import email.utils
 import gc
 import os
 import pickle
@@ -46,6 +47,21 @@ class Arguments(unittest.TestCase):
         ]:
             with self.subTest(key=key, **options), self.assertRaisesRegex((TypeError, tokenring.Refused), named):
                 limiter.check("twenty", key, **options)
+
+    def test_durations_of_a_pause(self):
+        fake = FakeClient()
+        for duration, seconds in (30, 30), (2.007, 2.007), (0.0001, 0.001), (0, 0), (float("inf"), 86400), (" 30 ", 30), ("1.5", 1.5):
+            fake.pause("api", "k", duration)
+            self.assertEqual((fake.calls[-1].operation, fake.calls[-1].costs, fake.calls[-1].duration), ("pause", [0], seconds))
+        in_an_hour = time.time() + 3600
+        for date in email.utils.formatdate(in_an_hour, usegmt=True), time.asctime(time.gmtime(in_an_hour)):
+            fake.pause("api", "k", date)
+            self.assertTrue(3000 < fake.calls[-1].duration <= 3600, date)
+        self.assertEqual(fake.pause("api", "past", "Sun, 06 Nov 1994 08:49:37 GMT").paused_for, 0)
+        for wrong in None, -1, float("nan"), True, b"30", "", "-5", "nan", "soon", "30s", "Sun, 99 Nov 1994 08:49:37 GMT":
+            with self.subTest(wrong), self.assertRaisesRegex((TypeError, ValueError), "duration: .*expected"):
+                fake.pause("api", "wrong", wrong)
+        self.assertTrue(fake.check("api", "wrong"))
 
     def test_wrong_middleware(self):
         for make, client, options, named in [
@@ -198,6 +214,33 @@ class Async(unittest.TestCase):
         for steps in range(15):
             asyncio.run(cancel_after(steps))
             self.assertEqual((free(f"cancelled-{steps}"), limiter.check("tokens", f"cancelled-{steps}", cost=0).used), (True, 1), steps)
+
+    def test_cancelled_wait_passes_its_turn_on(self):
+        async def waits():
+            fake.deny("api", retry_after=3600)
+            first, second, third = (asyncio.create_task(fake.wait("api", "k", cost=cost)) for cost in (1, 2, 3))
+            await asyncio.sleep(0)
+            self.assertEqual([call.costs for call in fake.calls], [[1]])
+            fake.reset()
+            second.cancel()
+            first.cancel()
+            return await third
+
+        fake = FakeClient()
+        self.assertTrue(asyncio.run(asyncio.wait_for(waits(), 60)))
+        self.assertEqual([call.costs for call in fake.calls], [[3]])
+
+    def test_long_wait_does_not_hold_up_the_line(self):
+        async def waits():
+            await fake.pause("api", "k", 3600)
+            first = asyncio.create_task(fake.wait("api", "k"))
+            await asyncio.sleep(0)
+            fake.reset()
+            return await asyncio.gather(first, fake.wait("api", "k", cost=2))
+
+        fake = FakeClient()
+        asyncio.run(asyncio.wait_for(waits(), 60))
+        self.assertEqual([call.costs for call in fake.calls], [[1], [2]])
 
     def test_silent_node(self):
         """A cancelled check ends."""
@@ -378,6 +421,20 @@ class Fake(unittest.TestCase):
             fake.check("api", "")
         fake.reset()
         self.assertEqual((fake.check("api", "b").allowed, len(fake.calls)), (True, 1))
+
+    def test_pause(self):
+        fake, both = FakeClient({"tokens": 10}), ["requests", "tokens"]
+        self.assertEqual([part.remaining for part in fake.wait(both, "a", cost=[1, 7]).results][1:], [3])
+        fake.pause("tokens", "a", 3600)
+        self.assertGreater(fake.pause("tokens", "a", 1).paused_for, 3000)
+        with self.assertRaises(tokenring.RateLimited) as raised:
+            fake.wait(both, "a", timeout=60)
+        self.assertEqual((raised.exception.result.limit, fake.check(both, "b").allowed), ("tokens", True))
+        fake.fail()
+        with self.assertRaises(tokenring.Unavailable):
+            fake.pause("tokens", "b", 1)
+        fake.reset()
+        self.assertTrue(fake.check(both, "a"))
 
     def test_in_an_event_loop(self):
         async def work():

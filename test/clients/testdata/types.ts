@@ -10,6 +10,13 @@ export const same: Omit<typeof declared, "SKIP"> = implemented;
 const client = new declared.Client({ urls: ["http://127.0.0.1:8080"], onFailure: "deny" });
 export const text: Promise<string> = client.slot({ limit: ["a", "b"], key: 7, cost: [1, 5] }, async (result) => result.limit);
 declared.rateLimit({ client, choose: async (req, address) => (req.url === "/" ? declared.SKIP : { limit: "a", key: [null, address] }) });
+client.wait({ limit: ["a", "b"], key: "k", cost: [1, 5] });
+client.pause({ limit: "a", key: "k", duration: 1000 });
+client.pause({ limit: ["a", "b"], key: "k", retryAfter: new Headers().get("Retry-After") ?? "1" });
+// @ts-expect-error: the header may be missing
+client.pause({ limit: "a", key: "k", retryAfter: new Headers().get("Retry-After") });
+// @ts-expect-error: a pause needs a time
+client.pause({ limit: "a", key: "k" });
 // @ts-expect-error: a check needs a key
 client.check({ limit: "a" });
 // @ts-expect-error: nothing is no choice

@@ -24,16 +24,23 @@ export interface Refund extends Omit<Check, "dryRun"> {
   period?: string;
 }
 
-export interface Wait {
-  limit: string;
-  key: Key;
-  cost?: number;
-  plan?: string | null;
+/** Several rates need `colocate_with` and one key, and get one start time. */
+export interface Wait extends Pick<Check, "limit" | "key" | "cost" | "plan"> {
   /** The longest wait for tokens. By default there is no bound. The client's timeout bounds each check. */
   timeout?: number;
   /** Ends the wait. Tokens that are reserved already are not refunded. */
   signal?: AbortSignal;
 }
+
+/** Of several limits, those that have `max_pause` are paused, and it caps the time. */
+export type Pause = Pick<Check, "limit" | "key" | "plan" | "anchorDay"> & (
+  | { duration: number; retryAfter?: undefined }
+  | {
+    /** In place of `duration`, the text of a Retry-After header: seconds or an HTTP date. */
+    retryAfter: string;
+    duration?: undefined;
+  }
+);
 
 /** With several limits, it describes the one that denied the check or is closest to that, and `results` has all. */
 export interface Result {
@@ -53,6 +60,8 @@ export interface Result {
   shadowDenied: boolean;
   locked: boolean;
   banned: boolean;
+  /** Until the pause of the key ends, if it has one. */
+  pausedForMs?: number;
   plan?: string;
   /** Of a quota, in this period. */
   used?: number;
@@ -98,8 +107,16 @@ export class Client {
    * one of several. A degraded estimate is not refunded, since it may not have been counted.
    */
   settle(estimate: Result, used: number, options?: { limit?: string }): Promise<Result | null>;
-  /** Resolves when the tokens of a rate are there. If that would take more than `timeout`, it rejects with RateLimited at once. */
+  /**
+   * Resolves when the tokens of all its rates are there. If that would take more than `timeout`, it rejects with RateLimited at once.
+   * If this client learns of a pause that includes the start time, the call reserves again.
+   */
   wait(wait: Wait): Promise<Result>;
+  /**
+   * Pauses a key for all callers, as after a vendor's 429. It takes nothing, and a repeat is harmless. If no node responds, it rejects
+   * with Unavailable, whatever `onFailure` says. A degraded result means that a node has the pause, and delivers it to the owner later.
+   */
+  pause(pause: Pause): Promise<Result>;
   /** Runs a check, and holds its slots until the promise of `work` settles. It rejects with RateLimited if the check is denied. */
   slot<T>(check: Omit<Check, "dryRun">, work: (result: Result) => T | PromiseLike<T>): Promise<T>;
   /** Gives whether the lease was still valid. It rejects with Unavailable if no node responds. */

@@ -10,9 +10,9 @@ const { invalid, wrongType } = require("./errors");
  * @typedef {{allowed: boolean, limit?: string, key?: string, burst?: number, remaining?: number, retry_after_ms?: number,
  *   reset_after_ms?: number, wait_ms?: number, degraded?: boolean, shadow_denied?: boolean, locked?: boolean, banned?: boolean,
  *   plan?: string, used?: number, period?: string, lease?: string, node?: string, results?: Decision[], repeatable?: boolean,
- *   hold_ms?: number, fill_time_ms?: number}} Decision
+ *   hold_ms?: number, fill_time_ms?: number, fill_times_ms?: number[], paused_for_ms?: number}} Decision
  */
-/** @typedef {{charge?: true, period?: string, dry_run?: true, max_wait_ms?: number}} Mode */
+/** @typedef {{charge?: true, period?: string, dry_run?: true, max_wait_ms?: number, pause_ms?: number}} Mode */
 
 const MAX_KEY = 1024; // bytes
 const LONE_SURROGATE = /\p{Surrogate}/u;
@@ -40,7 +40,7 @@ class Call {
     this.mode = dryRun ? { ...mode, dry_run: true } : mode;
   }
 
-  /** Whether the call can change a bucket. */
+  /** Whether the call can change the tokens of a bucket. */
   changes() {
     return !this.mode.dry_run && this.costs.some((cost) => cost !== 0);
   }
@@ -48,6 +48,10 @@ class Call {
   /** Whether it is a charge or a refund. */
   settles() {
     return this.mode.charge === true || this.refunds;
+  }
+
+  pauses() {
+    return this.mode.pause_ms !== undefined;
   }
 
   /**
@@ -92,6 +96,15 @@ class Call {
    */
   denied(at, denial) {
     return { ...denial, results: this.undecided(true).results?.map((other, i) => (i === at ? denial : other)) };
+  }
+
+  /**
+   * Returns the decision on the call if the client itself denies it for one of its limits.
+   * @param {number} at @param {number} retry in ms, or -1 for never @param {number} [pausedFor]
+   */
+  deniedBy(at, retry, pausedFor) {
+    const limit = this.limits[at], key = this.keys[at];
+    return this.denied(at, { allowed: false, limit, key, degraded: true, retry_after_ms: retry, paused_for_ms: pausedFor });
   }
 
   /**
@@ -170,7 +183,7 @@ function resultOf(body, headers) {
     allowed: body.allowed, limit: body.limit ?? "", key: body.key ?? "", burst: body.burst ?? 0, remaining: body.remaining ?? 0,
     retryAfterMs: retry < 0 ? null : retry, resetAfterMs: reset < 0 ? null : reset, degraded: body.degraded ?? false,
     shadowDenied: body.shadow_denied ?? false, locked: body.locked ?? false, banned: body.banned ?? false,
-    plan: body.plan, used: body.used, period: body.period, lease: body.lease, node: body.node,
+    pausedForMs: body.paused_for_ms, plan: body.plan, used: body.used, period: body.period, lease: body.lease, node: body.node,
     results: body.results?.map((one) => resultOf(one, {})) ?? [], headers,
   };
 }

@@ -1,12 +1,13 @@
 "use strict";
 // The operations of the client. index.d.ts documents them.
 
-const { Call } = require("./check");
+const { Call, resultOf } = require("./check");
 const { Core, coreOf, cores } = require("./core");
-const { RateLimited, duration, expectFields, invalid, wrongType } = require("./errors");
+const { RateLimited, expectFields, wrongType } = require("./errors");
+const { pauseCall } = require("./pauses");
 const { Sender } = require("./sender");
 const { Settings } = require("./settings");
-const { LONGEST_WAIT, sleep } = require("./timer");
+const { Waiter } = require("./wait");
 
 /** @typedef {import("../index").Result} Result */
 
@@ -46,29 +47,13 @@ class Client {
 
   /** @param {import("../index").Wait} wait */
   async wait(wait) {
-    expectFields("wait", wait, ["limit", "key", "cost", "plan", "timeout", "signal"]);
-    const { timeout = Infinity, signal } = wait, call = new Call(wait), { pacer } = coreOf(this);
-    if (!call.changes()) throw invalid(`cost: is ${call.costs[0]}: expected at least 1 to wait for`);
-    const end = performance.now() + duration("timeout", timeout), left = () => Math.max(end - performance.now(), 0);
-    for (let denials = 1; ; denials++) {
-      if (signal?.aborted) throw signal.reason;
-      call.mode.max_wait_ms = Math.max(Math.floor(Math.min(left(), LONGEST_WAIT)), 1); // even 1 makes a node refuse a limit that is no rate
-      const { decision, result } = await coreOf(this).check(call);
-      if (signal?.aborted) throw signal.reason;
-      pacer.learn(call, decision);
-      if (result.allowed) {
-        const most = left(), paced = result.degraded && !decision.wait_ms;
-        const pause = paced ? pacer.reserve(call, most) : decision.wait_ms ?? 0;
-        if (paced && pause > most) throw new RateLimited({ ...result, allowed: false, retryAfterMs: Math.ceil(pause) });
-        await sleep(pause, { signal });
-        return result;
-      }
-      const retry = result.retryAfterMs;
-      if (retry === null || retry > left()) throw new RateLimited(result);
-      // All denied callers get the same retry time, and most would be denied again.
-      const spread = Math.min(retry / 20, 1000) + 2 ** Math.min(denials, 8);
-      await sleep(retry + Math.random() * Math.min(spread, (left() - retry) / 2), { signal });
-    }
+    return new Waiter(coreOf(this), wait).wait();
+  }
+
+  /** @param {import("../index").Pause} pause */
+  async pause(pause) {
+    const { decision, headers } = await coreOf(this).track(coreOf(this).sender.inTurn(pauseCall(pause)));
+    return resultOf(decision, headers);
   }
 
   /**

@@ -3,6 +3,8 @@
 //
 //   Client, rateLimit ──> Core ──> Settlements, Leases ──> Sender ──> Attempts ──> Nodes
 //                         policy                           queue      failover     health, breaker
+//
+// wait() runs a Waiter, which checks through Core. Turns orders the waiters after a denial, and Pacer delays them in an outage.
 
 const { degradedResult, resultOf } = require("./check");
 const { Unavailable, wrongType } = require("./errors");
@@ -12,6 +14,7 @@ const { Pacer } = require("./pacer");
 const { QueueFull, QueueSlow } = require("./queue");
 const { Settlements, noteTakes } = require("./settlements");
 const { Timer } = require("./timer");
+const { Turns } = require("./turns");
 
 /** @typedef {import("./check").Call} Call */
 /** @typedef {import("./check").Decision} Decision */
@@ -30,6 +33,7 @@ class Core {
     this.settlements = new Settlements(sender);
     this.leases = new Leases(sender, (work) => this.track(work));
     this.pacer = new Pacer();
+    this.turns = new Turns();
     /** @type {Set<Promise<unknown>>} */
     this.unfinished = new Set();
     /** @type {Map<Exchange, Promise<void>>} with the end of undoing each */

@@ -1,6 +1,8 @@
 "use strict";
 // Remembers denials, so that failing open does not free the keys that the nodes have already stopped.
 
+const { Pauses } = require("./pauses");
+
 /** @typedef {import("./check").Call} Call */
 /** @typedef {import("./check").Decision} Decision */
 /** @typedef {{part: Decision, minCost: number, seen: number, until: number}} Denial */
@@ -14,13 +16,15 @@ class Denials {
     this.recent = new Map();
     /** @type {Map<string, Denial>} */
     this.older = new Map();
+    this.pauses = new Pauses();
   }
 
   /**
-   * Takes the response of a node.
-   * @param {Call} call @param {Decision} decision
+   * Takes the response of a node to a request that was sent at that time.
+   * @param {Call} call @param {Decision} decision @param {number} sent
    */
-  learn(call, decision) {
+  learn(call, decision, sent) {
+    this.pauses.learn(call, decision, sent);
     if (decision.allowed && this.recent.size + this.older.size === 0) return;
     if (call.limits.length > 1 && !decision.results) return; // an older node does not say which key it means
     (decision.results ?? [decision]).forEach((part, at) => {
@@ -51,12 +55,14 @@ class Denials {
    * @param {Call} call @param {number} atLeast
    */
   recall(call, atLeast) {
+    const paused = this.pauses.denial(call);
+    if (paused) return paused;
     const now = performance.now();
     for (const [at, cost] of call.costs.entries()) {
       const known = this.find(call.bucket(at));
       if (!known || cost < known.minCost || now >= Math.max(known.until, known.seen + atLeast)) continue;
       const retry = known.until === Infinity ? -1 : Math.max(Math.ceil(known.until - now), 1);
-      return call.denied(at, { ...known.part, retry_after_ms: retry, degraded: true, node: undefined, results: undefined });
+      return call.denied(at, { ...known.part, retry_after_ms: retry, paused_for_ms: undefined, degraded: true, node: undefined, results: undefined });
     }
     return undefined;
   }

@@ -50,9 +50,12 @@ class Sender {
     this.nodes.breaker.admit();
     const prefer = `details${held ? ", release-on-close" : ""}${ifLate ? ", drop-on-close" : ""}`;
     const request = { method: "POST", path: "/v1/check", headers: { ...this.settings.headers, prefer }, body: call.json(), ifLate };
-    const verdict = await (call.settles() ? this.settlements : this.checks).run(timer, () => this.send(call, request, timer));
-    this.denials.learn(call, verdict.decision);
-    return verdict;
+    return (call.settles() ? this.settlements : this.checks).run(timer, async () => {
+      const sent = performance.now();
+      const verdict = await this.send(call, request, timer);
+      this.denials.learn(call, verdict.decision, sent);
+      return verdict;
+    });
   }
 
   /**
@@ -64,7 +67,7 @@ class Sender {
     await attempts.begin();
     if (!call.changes()) {
       return attempts.repeat(request).then(verdictOf, (error) => {
-        throw error instanceof Unavailable ? new Unavailable(error.message, false) : error;
+        throw error instanceof Unavailable ? new Unavailable(error.message, error.inDoubt && call.pauses()) : error;
       });
     }
     while (!attempts.exhausted()) {

@@ -68,6 +68,8 @@ class FakeNode extends Sender {
     this.used = new Map();
     /** @type {Map<string, string[]>} the buckets of each lease */
     this.leases = new Map();
+    /** @type {Map<string, number>} the end of each pause, by bucket */
+    this.paused = new Map();
     this.lastLease = 0;
     this.failing = false;
   }
@@ -76,18 +78,27 @@ class FakeNode extends Sender {
     this.calls = [];
     this.failing = false;
     this.denials = new Denials();
-    for (const map of [this.denied, this.used, this.leases]) map.clear();
+    for (const map of [this.denied, this.used, this.leases, this.paused]) map.clear();
   }
 
   /** @param {Call} call */
   async send(call) {
     const { limits, keys, costs, plan, anchorDay } = call;
-    this.calls.push({ operation: operationOf(call), limits, keys, costs, plan, anchorDay });
+    this.calls.push({ operation: operationOf(call), limits, keys, costs, plan, anchorDay, ...(call.pauses() && { duration: call.mode.pause_ms }) });
     this.reach();
+    if (call.mode.pause_ms) this.pause(call, performance.now() + call.mode.pause_ms);
     const parts = this.apply(call);
     const decisive = parts.find((part) => !part.allowed) ?? parts.reduce((a, b) => (b.remaining < a.remaining ? b : a));
     const lease = parts.find((part) => part.lease)?.lease;
-    return { decision: { ...decisive, lease, hold_ms: 60e3, results: call.several ? parts : undefined }, headers: headersOf(decisive) };
+    const pausedFor = Math.max(...parts.map((part) => part.paused_for_ms ?? 0)) || undefined;
+    const decision = { ...decisive, lease, hold_ms: 60e3, paused_for_ms: pausedFor, results: call.several ? parts : undefined };
+    return { decision, headers: headersOf(decisive) };
+  }
+
+  /** @param {Call} call @param {number} end */
+  pause(call, end) {
+    const buckets = call.limits.map((limit, at) => bucketOf(limit, call.keys[at]));
+    for (const bucket of buckets) this.paused.set(bucket, Math.max(this.paused.get(bucket) ?? 0, end));
   }
 
   /** @param {"PUT" | "DELETE"} method @param {string} lease */
@@ -136,13 +147,18 @@ class FakeNode extends Sender {
     const burst = this.bursts.get(limit) ?? PLENTY;
     const exhausted = (this.used.get(bucket) ?? 0) + cost > burst;
     const retry = cost === 0 ? undefined : this.denied.get(bucket) ?? this.denied.get(limit) ?? (exhausted ? RETRY_AFTER : undefined);
-    return { allowed: retry === undefined, limit, key, burst, remaining: 0, retry_after_ms: retry ?? 0, node: "fake" };
+    const part = { allowed: retry === undefined, limit, key, burst, remaining: 0, retry_after_ms: retry ?? 0, node: "fake" };
+    const pausedFor = Math.ceil((this.paused.get(bucket) ?? 0) - performance.now());
+    if (pausedFor <= 0) return part;
+    const denial = cost > 0 && { allowed: false, retry_after_ms: Math.max(part.retry_after_ms, pausedFor) };
+    return { ...part, ...denial, paused_for_ms: pausedFor };
   }
 }
 
 /** @param {Call} call */
 function operationOf(call) {
   if (call.settles()) return call.refunds ? "refund" : "charge";
+  if (call.pauses()) return "pause";
   return call.mode.dry_run ? "dryRun" : "check";
 }
 

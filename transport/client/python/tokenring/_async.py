@@ -3,21 +3,22 @@
 from __future__ import annotations
 
 import asyncio
-import itertools
 import ssl
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from contextlib import asynccontextmanager
 
-from ._check import Call, Costs, Key, Keys, Limits, Result
+from ._check import Call, Costs, Keys, Limits, Result
 from ._errors import Error, RateLimited
 from ._http import FAILURES, READ_SIZE, Exchange
 from ._leases import renewal_interval
-from ._pacer import deadline
+from ._pauses import pause_call
 from ._queue import MAX_IN_FLIGHT
 from ._settings import Policy, Settings
 from ._steps import Await, Sleep, Spawn, Steps, T
 from ._threads import ClientBase
+from ._turns import Turns
+from ._wait import Waiter
 
 
 class _Loop:
@@ -28,12 +29,13 @@ class _Loop:
         self.essential: set[asyncio.Task[object]] = set()  # aclose waits for these, and cancels the others
         self.background: set[asyncio.Task[object]] = set()
         self.exchanges: dict[Exchange, asyncio.Task[None]] = {}
+        self.waiters = Turns()  # one whose loop has stopped must not hold up those of other loops
 
 
 class AsyncClient(ClientBase):
     """Client for asyncio: the arguments and methods are the same. It may be created before an event loop runs.
 
-    Cancelling a task does not cancel its charge, refund or release.
+    Cancelling a task does not cancel its charge, refund, pause or release.
     """
 
     def __init__(
@@ -81,15 +83,13 @@ class AsyncClient(ClientBase):
         """Charges or refunds the difference between an allowed check and what was used. It returns None if nothing is due."""
         return await self._finish(self._run(self._core.settlements.settle(estimate, used, limit)))
 
-    async def wait(self, limit: str, key: Key, *, cost: int = 1, plan: str | None = None, timeout: float | None = None) -> Result:
-        """Sleeps until the tokens of a rate are there. If that would take more than timeout seconds, it raises RateLimited at once."""
-        call, end = Call(limit, key, cost, plan, None), deadline(timeout)
-        denials = itertools.count(1)
-        while True:
-            result = await self._run(self._core.check(self._core.pacer.next_wait(call, end)))
-            await asyncio.sleep(self._core.pacer.pause(call, result, end, next(denials)))
-            if result.allowed:
-                return result
+    async def wait(self, limit: Limits, key: Keys, *, cost: Costs = 1, plan: str | None = None, timeout: float | None = None) -> Result:
+        """Sleeps until the tokens of a rate, or of several colocated rates, are there. See Client.wait."""
+        return await self._run(Waiter(self._core, self._loop().waiters, Call(limit, key, cost, plan, None), timeout).wait())
+
+    async def pause(self, limit: Limits, key: Keys, duration: float | str, *, plan: str | None = None, anchor_day: int | None = None) -> Result:
+        """Pauses a key for all callers, for some seconds or as a Retry-After header says. See Client.pause."""
+        return await self._finish(self._run(self._core.sender.in_turn(pause_call(limit, key, duration, plan, anchor_day))))
 
     @asynccontextmanager
     async def slot(
@@ -176,6 +176,8 @@ class AsyncClient(ClientBase):
                 step = next(steps)
                 if isinstance(step, Await):
                     await self._advance(step)
+                elif isinstance(step, Sleep) and step.until:
+                    await asyncio.wait([asyncio.wrap_future(step.until)], timeout=step.seconds)
                 elif isinstance(step, Sleep):
                     await asyncio.sleep(step.seconds)
                 elif isinstance(step, Spawn) and step.resumes:

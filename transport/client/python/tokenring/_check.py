@@ -49,6 +49,7 @@ class Decision(TypedDict, total=False):
     retry_after_ms: int
     reset_after_ms: int
     wait_ms: int
+    paused_for_ms: int
     degraded: bool
     shadow_denied: bool
     locked: bool
@@ -62,6 +63,7 @@ class Decision(TypedDict, total=False):
     repeatable: bool
     hold_ms: int
     fill_time_ms: int
+    fill_times_ms: list[int]
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,6 +118,7 @@ class Result:
     shadow_denied: bool = False
     locked: bool = False
     banned: bool = False
+    paused_for: float = 0  # until the pause of the key ends; 0 if it has none
     plan: str | None = None
     used: int | None = None  # of a quota, in this period
     period: str | None = None  # for refund()
@@ -140,6 +143,7 @@ def result_of(body: Decision, headers: dict[str, str]) -> Result:
         remaining=body.get("remaining", 0), retry_after=seconds(body.get("retry_after_ms", 0)),
         reset_after=seconds(body.get("reset_after_ms", 0)), degraded=body.get("degraded", False),
         shadow_denied=body.get("shadow_denied", False), locked=body.get("locked", False), banned=body.get("banned", False),
+        paused_for=body.get("paused_for_ms", 0) / 1000,
         plan=body.get("plan"), used=body.get("used"), period=body.get("period"), lease=body.get("lease"), node=body.get("node"),
         results=tuple(result_of(one, {}) for one in body.get("results", ())), headers=headers, _body=body,
     )
@@ -180,13 +184,17 @@ class Call:
 
     @property
     def changes(self) -> bool:
-        """Whether the call can change a bucket."""
+        """Whether the call can change the tokens of a bucket."""
         return any(self.costs) and "dry_run" not in self.mode
 
     @property
     def settles(self) -> bool:
         """Whether it is a charge or a refund."""
         return "charge" in self.mode or self.refunds
+
+    @property
+    def pauses(self) -> bool:
+        return "pause_ms" in self.mode
 
     def fields(self) -> Fields:
         """Returns the request. It has only the fields that are needed, since older nodes refuse those that they lack."""
@@ -214,6 +222,10 @@ class Call:
     def denied(self, at: int, denial: Result) -> Result:
         """Returns the result of the call if one of its limits is known to deny it."""
         return self._degraded([denial if other == at else self._undecided_part(other, True) for other in range(len(self.limits))], at)
+
+    def denied_by(self, at: int, retry_after: float | None, paused_for: float = 0) -> Result:
+        """Returns the result of the call if the client itself denies it for one of its limits."""
+        return self.denied(at, replace(self._undecided_part(at, False), retry_after=retry_after, paused_for=paused_for))
 
     def _undecided_part(self, at: int, allowed: bool) -> Result:
         return Result(allowed=allowed, limit=self.limits[at], key=self.keys[at], retry_after=0 if allowed else 1, degraded=True)

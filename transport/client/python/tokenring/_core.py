@@ -2,6 +2,8 @@
 
     Client, AsyncClient ── carry out Steps ──> Core ──> Settlements, Leases ──> Sender ──> Attempts ──> Nodes
     I/O and waiting                            policy                           queue      failover     health, breaker
+
+wait() runs the steps of a Waiter, which checks through Core. Turns orders the waiters after a denial, and Pacer delays them in an outage.
 """
 
 from __future__ import annotations

@@ -8,6 +8,7 @@ import time
 from dataclasses import dataclass
 
 from ._check import Call, Result
+from ._pauses import Pauses
 
 GENERATION = 10_000  # denials; it keeps at least the latest so many, and at most twice as many
 
@@ -28,9 +29,11 @@ class Denials:
     def __init__(self) -> None:
         self._recent: dict[_Bucket, _Denial] = {}
         self._older: dict[_Bucket, _Denial] = {}
+        self.pauses = Pauses()
 
-    def learn(self, call: Call, result: Result) -> None:
-        """Takes the response of a node."""
+    def learn(self, call: Call, result: Result, sent: float) -> None:
+        """Takes the response of a node to a request that was sent at that time."""
+        self.pauses.learn(call, result, sent)
         if result.allowed and not (self._recent or self._older):
             return
         if len(call.limits) > 1 and not result.results:  # an older node does not say which key it means
@@ -57,12 +60,14 @@ class Denials:
 
     def recall(self, call: Call, at_least: float) -> Result | None:
         """Returns the denial of a check until its retry time, and for at least so many seconds after it was seen."""
+        if (paused := self.pauses.denial(call)) is not None:
+            return paused
         now = time.monotonic()
         for at, cost in enumerate(call.costs):
             known = self._find(_bucket(call, at))
             if known and cost >= known.min_cost and now < max(known.until, known.seen + at_least):
                 retry = None if known.until == math.inf else max(known.until - now, 0.001)
-                return call.denied(at, dataclasses.replace(known.result, retry_after=retry, degraded=True, node=None))
+                return call.denied(at, dataclasses.replace(known.result, retry_after=retry, paused_for=0, degraded=True, node=None))
         return None
 
     def _find(self, bucket: _Bucket) -> _Denial | None:

@@ -18,9 +18,9 @@ from ._async import AsyncClient
 from ._check import Call, Check, Key, Limits, Result, key_for
 from ._core import Core
 from ._errors import Error, Refused, duration
-from ._pacer import LONGEST_WAIT
 from ._steps import Steps
 from ._sync import Client
+from ._wait import LONGEST_WAIT
 
 RESULT = "tokenring.result"  # its name in the WSGI environ and the ASGI scope
 LISTS = {"ratelimit", "ratelimit-policy"}  # headers to which each of several checks adds its limits

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import time
 from collections.abc import Callable, Iterator
 from typing import cast
 from urllib.parse import quote
@@ -61,11 +62,12 @@ class Sender:
         try:
             yield turn
             queue.begin_turn(timer, joined_at)
+            sent = time.monotonic()
             result = yield from self.send(call, self._request(call, held, if_late), timer)
         finally:
             queue.leave(timer)
             turn.end()
-        self.denials.learn(call, result)
+        self.denials.learn(call, result, sent)
         return result
 
     def _request(self, call: Call, held: bool, if_late: IfLate | None) -> Request:
@@ -80,7 +82,7 @@ class Sender:
             try:
                 return _result((yield from attempts.repeat(request)))
             except Unavailable as error:
-                raise Unavailable(str(error), False) from None
+                raise Unavailable(str(error), error.in_doubt and call.pauses) from None
         while not attempts.exhausted():
             lost = attempts.lost
             if reply := (yield from attempts.send(request)):

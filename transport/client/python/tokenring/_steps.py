@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Generator
+from concurrent.futures import Future
 from dataclasses import dataclass, field
 from typing import TypeVar
 
@@ -53,6 +54,7 @@ class Await:
 @dataclass(slots=True)
 class Sleep:
     seconds: float
+    until: Future[None] | None = None  # ends the sleep early
 
 
 @dataclass(slots=True)

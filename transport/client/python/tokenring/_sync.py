@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
-import itertools
 import ssl
 import threading
-import time
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 
-from ._check import Call, Costs, Key, Keys, Limits, Result
+from ._check import Call, Costs, Keys, Limits, Result
 from ._errors import RateLimited
 from ._leases import renewal_interval
-from ._pacer import deadline
+from ._pauses import pause_call
 from ._settings import Policy, Settings
 from ._steps import Steps, T
 from ._threads import ClientBase
+from ._wait import Waiter
 
 
 class Client(ClientBase):
@@ -68,15 +67,22 @@ class Client(ClientBase):
         """
         return self._run(self._core.settlements.settle(estimate, used, limit))
 
-    def wait(self, limit: str, key: Key, *, cost: int = 1, plan: str | None = None, timeout: float | None = None) -> Result:
-        """Sleeps until the tokens of a rate are there. If that would take more than timeout seconds, it raises RateLimited at once."""
-        call, end = Call(limit, key, cost, plan, None), deadline(timeout)
-        denials = itertools.count(1)
-        while True:
-            result = self._run(self._core.check(self._core.pacer.next_wait(call, end)))
-            time.sleep(self._core.pacer.pause(call, result, end, next(denials)))
-            if result.allowed:
-                return result
+    def wait(self, limit: Limits, key: Keys, *, cost: Costs = 1, plan: str | None = None, timeout: float | None = None) -> Result:
+        """Sleeps until the tokens of a rate are there. If that would take more than timeout seconds, it raises RateLimited at once.
+
+        Several rates need colocate_with and one key, and get one start time. If this client learns of a pause that includes the start
+        time, the call reserves again.
+        """
+        return self._run(Waiter(self._core, self._runner.waiters, Call(limit, key, cost, plan, None), timeout).wait())
+
+    def pause(self, limit: Limits, key: Keys, duration: float | str, *, plan: str | None = None, anchor_day: int | None = None) -> Result:
+        """Pauses a key for all callers, as after a vendor's 429. It takes nothing, and a repeat is harmless.
+
+        duration is in seconds, or the text of a Retry-After header. The limit's max_pause caps it, and of several limits those that
+        have one are paused. If no node responds, it raises Unavailable, whatever on_failure says. A degraded result means that a node
+        has the pause, and delivers it to the key's owner later.
+        """
+        return self._run(self._core.sender.in_turn(pause_call(limit, key, duration, plan, anchor_day)))
 
     def slot(
         self, limit: Limits, key: Keys, *, cost: Costs = 1, plan: str | None = None, anchor_day: int | None = None,

@@ -10,6 +10,7 @@ import selectors
 import socket
 import threading
 import time
+from concurrent import futures
 from contextlib import suppress
 
 from ._core import Core
@@ -18,6 +19,7 @@ from ._queue import MAX_IN_FLIGHT
 from ._sender import Sender
 from ._settings import Settings
 from ._steps import Await, Sleep, Spawn, Steps, T
+from ._turns import Turns
 
 
 class Runner:
@@ -28,6 +30,7 @@ class Runner:
         self._pid = os.getpid()
         self._turns = {settles: threading.Semaphore(MAX_IN_FLIGHT) for settles in (False, True)}
         self._essential: set[threading.Thread] = set()
+        self.waiters = Turns()
 
     def in_this_process(self) -> Runner:
         """Parent and child of a fork would read each other's responses, and repeat each other's charges."""
@@ -39,6 +42,8 @@ class Runner:
                 step = next(steps)
                 if isinstance(step, Await):
                     _advance(step)
+                elif isinstance(step, Sleep) and step.until:
+                    futures.wait([step.until], step.seconds)
                 elif isinstance(step, Sleep):
                     time.sleep(step.seconds)
                 elif isinstance(step, Spawn):

@@ -12,10 +12,11 @@ import asyncio
 import itertools
 import math
 import threading
+import time
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Literal
+from typing import Any, Literal, cast
 
 from ._async import AsyncClient
 from ._attempts import Request
@@ -38,19 +39,20 @@ _RETRY_AFTER = 60  # seconds
 
 @dataclass(frozen=True, slots=True)
 class RecordedCall:
-    operation: Literal["check", "dry_run", "charge", "refund"]
+    operation: Literal["check", "dry_run", "charge", "refund", "pause"]
     limits: list[str]
     keys: list[str]
     costs: list[int]
     plan: str | None
     anchor_day: int | None
+    duration: float | None = None  # of a pause, in seconds
 
 
 class FakeClient:
     """Stands in for a Client, and inside an event loop for an AsyncClient. The middleware and the integrations accept it.
 
     limits has the tokens of each key under some limits, which never refill, and slots those of concurrency limits. Other limits allow
-    everything. Arguments are validated as by a real client.
+    everything. Arguments are validated as by a real client. Every limit can be paused, and a pause lasts in real time.
     """
 
     def __init__(self, limits: Mapping[str, int] | None = None, *, slots: Mapping[str, int] | None = None, on_failure: Policy = "allow") -> None:
@@ -61,7 +63,7 @@ class FakeClient:
 
     @property
     def calls(self) -> list[RecordedCall]:
-        """All checks, charges and refunds, in their order."""
+        """All checks, charges, refunds and pauses, in their order."""
         return self._node.calls
 
     def deny(self, limit: str, key: Key | None = None, *, retry_after: float = _RETRY_AFTER) -> None:
@@ -73,7 +75,7 @@ class FakeClient:
         self._node.failing = True
 
     def reset(self) -> None:
-        """Forgets the calls, the usage, the denials and the outage."""
+        """Forgets the calls, the usage, the denials, the pauses and the outage."""
         self._node.reset()
 
     def _stand_in_for(self, kind: type[AnyClient]) -> Any:
@@ -111,7 +113,7 @@ class _FakeNode(Sender):
     def __init__(self, settings: Settings, limits: Mapping[str, int], slots: Mapping[str, int]) -> None:
         super().__init__(settings)
         self._bursts, self._slots = {**limits, **slots}, set(slots)
-        self._lock = threading.Lock()  # guards _used and _leases
+        self._lock = threading.Lock()  # guards _used, _leases and _paused
         self._numbers = itertools.count(1)
         self.reset()
 
@@ -122,6 +124,7 @@ class _FakeNode(Sender):
         self.denials = type(self.denials)()
         self._used: Counter[tuple[str, str]] = Counter()
         self._leases: dict[str, list[tuple[str, str]]] = {}
+        self._paused: dict[tuple[str, str], float] = {}  # with the end, on the monotonic clock
 
     def forked(self) -> Sender:
         return self
@@ -135,6 +138,7 @@ class _FakeNode(Sender):
         body = decisive.copy()
         if call.several:
             body["results"] = parts
+        body["paused_for_ms"] = max(part["paused_for_ms"] for part in parts)
         if lease := next((part["lease"] for part in parts if "lease" in part), None):
             body["lease"], body["hold_ms"] = lease, 60_000
         return result_of(body, _headers(decisive))
@@ -154,6 +158,8 @@ class _FakeNode(Sender):
 
     def _apply(self, call: Call) -> list[Decision]:
         buckets = list(zip(call.limits, call.keys))
+        if seconds := _duration(call):
+            self._paused |= {bucket: max(self._paused.get(bucket, 0), time.monotonic() + seconds) for bucket in buckets}
         parts = [self._verdict(bucket, 0 if call.refunds else cost) for bucket, cost in zip(buckets, call.costs)]
         applies = call.settles or (call.changes and all(part["allowed"] for part in parts))
         lease = f"lease-{next(self._numbers)}"
@@ -172,19 +178,30 @@ class _FakeNode(Sender):
         retry_after = self.denied.get(bucket, self.denied.get((limit, None))) if cost else None
         if retry_after is None and cost and self._used[bucket] + cost > burst:
             retry_after = _RETRY_AFTER
-        retry_after_ms = math.ceil((retry_after or 0) * 1000)
-        return Decision(allowed=retry_after is None, limit=limit, key=key, burst=burst, retry_after_ms=retry_after_ms, node="fake")
+        paused_for = max(self._paused.get(bucket, 0) - time.monotonic(), 0)
+        if cost and paused_for:
+            retry_after = max(retry_after or 0, paused_for)
+        return Decision(
+            allowed=retry_after is None, limit=limit, key=key, burst=burst, retry_after_ms=math.ceil((retry_after or 0) * 1000),
+            paused_for_ms=math.ceil(paused_for * 1000), node="fake",
+        )
+
+
+def _duration(call: Call) -> float | None:
+    return cast(int, call.mode["pause_ms"]) / 1000 if call.pauses else None
 
 
 def _record(call: Call) -> RecordedCall:
-    operation: Literal["check", "dry_run", "charge", "refund"] = "check"
+    operation: Literal["check", "dry_run", "charge", "refund", "pause"] = "check"
     if call.refunds:
         operation = "refund"
     elif call.settles:
         operation = "charge"
     elif "dry_run" in call.mode:
         operation = "dry_run"
-    return RecordedCall(operation, call.limits, call.keys, call.costs, call.plan, call.anchor_day)
+    elif call.pauses:
+        operation = "pause"
+    return RecordedCall(operation, call.limits, call.keys, call.costs, call.plan, call.anchor_day, _duration(call))
 
 
 def _headers(part: Decision) -> dict[str, str]:

@@ -1,0 +1,108 @@
+"use strict";
+// The rules of wait(): one check reserves the tokens of all its limits, and the call sleeps. After a denial it checks again.
+
+const { Call, degradedResult } = require("./check");
+const { RateLimited, duration, expectFields, invalid } = require("./errors");
+const { LONGEST_WAIT, sleep } = require("./timer");
+const { Ticket } = require("./turns");
+
+/** @typedef {import("./core").Outcome} Outcome */
+
+const LONGEST_TURN = 1000; // ms between the checks of a call that holds up others, since an unlock or an edit can end its wait early
+
+/** One call of wait(). */
+class Waiter {
+  /** @param {import("./core").Core} core @param {import("../index").Wait} wait */
+  constructor(core, wait) {
+    expectFields("wait", wait, ["limit", "key", "cost", "plan", "timeout", "signal"]);
+    const { timeout = Infinity, signal } = wait;
+    this.core = core;
+    this.call = new Call(wait);
+    if (!this.call.changes()) throw invalid("cost: is 0: expected at least 1 to wait for");
+    this.end = performance.now() + duration("timeout", timeout);
+    this.signal = signal;
+    this.ticket = new Ticket(this.call);
+  }
+
+  get left() {
+    return Math.max(this.end - performance.now(), 0);
+  }
+
+  get pauses() {
+    return this.core.sender.denials.pauses;
+  }
+
+  async wait() {
+    const { core, call, ticket, signal } = this;
+    try {
+      let outcome;
+      do {
+        outcome = await this.reserve();
+        core.turns.leave(ticket, outcome.decision);
+        const { degraded, wait_ms: reserved = 0 } = outcome.decision;
+        await sleep(degraded && !reserved ? core.pacer.reserve(call, this.left, this.pauses) : reserved, { signal });
+        // A node does not recall the reservations that it has granted before a pause, and the vendor would refuse them.
+      } while (this.pauses.denial(call));
+      return outcome.result;
+    } finally {
+      core.turns.leave(ticket);
+    }
+  }
+
+  /** Repeats the check until it is allowed. */
+  async reserve() {
+    for (let denials = 1; ; denials++) {
+      if (this.mustQueue()) await this.awaitTurn();
+      const outcome = await this.check();
+      if (outcome.result.allowed) return outcome;
+      await this.backOff(outcome.result, denials);
+    }
+  }
+
+  /** A call that cannot get its turn in time, or whose cost is too large, checks at once, so that it can also fail at once. */
+  mustQueue() {
+    const first = this.core.turns.first(this.ticket);
+    return first !== undefined && first.due < this.end && this.core.pacer.exceeded(this.call) < 0;
+  }
+
+  async awaitTurn() {
+    const { ticket, signal } = this;
+    if (!this.core.turns.has(ticket)) this.core.turns.join(ticket);
+    while (!ticket.hasTurn && this.left > 0 && !signal?.aborted) {
+      const woken = new Promise((resolve) => (ticket.wake = () => resolve(undefined)));
+      const timer = setTimeout(ticket.wake, Math.ceil(Math.min(this.left, LONGEST_WAIT)));
+      signal?.addEventListener("abort", ticket.wake);
+      await woken;
+      signal?.removeEventListener("abort", ticket.wake);
+      clearTimeout(timer);
+    }
+  }
+
+  /** @returns {Promise<Outcome>} */
+  async check() {
+    const { core, call, signal } = this;
+    if (signal?.aborted) throw signal.reason;
+    call.mode.max_wait_ms = Math.max(Math.floor(Math.min(this.left, LONGEST_WAIT)), 1); // even 1 makes a node refuse a limit that is no rate
+    const { decision, result } = await core.check(call);
+    if (signal?.aborted) throw signal.reason;
+    core.pacer.learn(call, decision);
+    // A node that cannot reach the owner may not know of the pause.
+    const paused = result.allowed && result.degraded && this.pauses.denial(call, decision.wait_ms);
+    return paused ? { decision: paused, result: degradedResult(paused) } : { decision, result };
+  }
+
+  /** @param {import("../index").Result} denial @param {number} denials */
+  async backOff(denial, denials) {
+    const { ticket, signal, left } = this, { turns } = this.core, retry = denial.retryAfterMs;
+    if (retry === null || retry > left) throw new RateLimited(denial);
+    // The denied callers of all clients get the same retry time, and most would be denied again.
+    const spread = Math.min(retry / 20, 1000) + 2 ** Math.min(denials, 8);
+    ticket.due = performance.now() + retry + Math.random() * Math.min(spread, (left - retry) / 2);
+    if (denial.locked) turns.leave(ticket); // an early check could begin another lockout
+    else turns.join(ticket);
+    do await sleep(Math.min(ticket.due - performance.now(), LONGEST_TURN), { signal });
+    while (performance.now() < ticket.due && !turns.holdsUpOthers(ticket));
+  }
+}
+
+module.exports = { Waiter };

@@ -1,0 +1,100 @@
+"""The rules of wait(): one check reserves the tokens of all its limits, and the call sleeps. After a denial it checks again."""
+
+from __future__ import annotations
+
+import itertools
+import math
+import random
+import time
+
+from ._check import Call, Result
+from ._core import Core
+from ._errors import RateLimited, duration, invalid
+from ._steps import Sleep, Steps
+from ._turns import Ticket, Turns
+
+LONGEST_WAIT = 24 * 3600  # seconds that one check asks to wait; the limit's max_wait caps it
+LONGEST_TURN = 1  # seconds between the checks of a call that holds up others, since an unlock or an edit can end its wait early
+
+
+class Waiter:
+    """One call of wait()."""
+
+    def __init__(self, core: Core, turns: Turns, call: Call, timeout: float | None) -> None:
+        self._end = math.inf if timeout is None else time.monotonic() + duration("timeout", timeout)
+        if not call.changes:
+            raise invalid("cost: is 0: expected at least 1 to wait for")
+        self._core, self._turns, self._call = core, turns, call
+        self._ticket = Ticket(call)
+
+    @property
+    def _left(self) -> float:
+        return max(self._end - time.monotonic(), 0)
+
+    def wait(self) -> Steps[Result]:
+        try:
+            while True:
+                result = yield from self._reserve()
+                self._turns.leave(self._ticket, result)
+                yield Sleep(self._delay(result))
+                # A node does not recall the reservations that it has granted before a pause, and the vendor would refuse them.
+                if self._core.sender.denials.pauses.denial(self._call) is None:
+                    return result
+        finally:
+            self._turns.leave(self._ticket)
+
+    def _delay(self, allowed: Result) -> float:
+        if allowed.degraded and not _reserved(allowed):
+            return self._core.pacer.reserve(self._call, self._left, self._core.sender.denials.pauses)
+        return _reserved(allowed)
+
+    def _reserve(self) -> Steps[Result]:
+        """Repeats the check until it is allowed."""
+        denials = itertools.count(1)
+        while True:
+            yield from self._await_turn()
+            result = yield from self._check()
+            if result.allowed:
+                return result
+            yield from self._back_off(result, next(denials))
+
+    def _await_turn(self) -> Steps[None]:
+        """A call that cannot get its turn in time, or whose cost is too large, checks at once, so that it can also fail at once."""
+        ticket, first = self._ticket, self._turns.first(self._ticket)
+        if first is None or first.due >= self._end or self._core.pacer.exceeded(self._call) is not None:
+            return
+        if ticket.turn is None:
+            self._turns.join(ticket)
+        while ticket.turn and not ticket.turn.done() and self._left:
+            yield Sleep(min(self._left, LONGEST_WAIT), ticket.turn)
+
+    def _check(self) -> Steps[Result]:
+        call = self._call
+        call.mode["max_wait_ms"] = max(int(min(self._left, LONGEST_WAIT) * 1000), 1)  # even 1 makes a node refuse a limit that is no rate
+        result = yield from self._core.check(call)
+        self._core.pacer.learn(call, result)
+        if result.allowed and result.degraded:  # a node that cannot reach the owner may not know of the pause
+            paused = self._core.sender.denials.pauses.denial(call, _reserved(result))
+            return result if paused is None else paused
+        return result
+
+    def _back_off(self, denial: Result, denials: int) -> Steps[None]:
+        retry, left = denial.retry_after, self._left
+        if retry is None or retry > left:
+            raise RateLimited(denial)
+        # The denied callers of all clients get the same retry time, and most would be denied again.
+        spread = min(retry / 20, 1) + 0.001 * (1 << min(denials, 8))
+        self._ticket.due = time.monotonic() + retry + random.uniform(0, min(spread, (left - retry) / 2))
+        if denial.locked:  # an early check could begin another lockout
+            self._turns.leave(self._ticket)
+        else:
+            self._turns.join(self._ticket)
+        while (seconds := self._ticket.due - time.monotonic()) > 0:
+            yield Sleep(min(seconds, LONGEST_TURN))
+            if self._turns.holds_up_others(self._ticket):
+                return
+
+
+def _reserved(allowed: Result) -> float:
+    """Returns the seconds until the start time that a node has granted."""
+    return allowed._body.get("wait_ms", 0) / 1000
