@@ -73,6 +73,7 @@ func (n *Node) takeDeduplicated(ctx context.Context, takes []bucket.Take, outs [
 func (n *Node) takeOwned(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
 	n.takeFromOwnStore(ctx, takes, outs)
 	for i := range outs {
+		n.observeForwardedPause(&takes[i], &outs[i])
 		if outs[i].Err != bucket.ErrNotHeld {
 			continue
 		}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/protocol"
 )
 
@@ -40,4 +41,13 @@ func (n *Node) validatePause(c *Check, a *Answer) error {
 		return fmt.Errorf("pause_ms: limit %q cannot be paused: expected a limit with max_pause, such as max_pause: 10m", a.Limit)
 	}
 	return nil
+}
+
+// observeForwardedPause reports a pause that another node's take has begun to this node's Observer, in place of the
+// sender's. The sender may no longer wait for the response, and its repeat would find the key already paused.
+func (n *Node) observeForwardedPause(t *bucket.Take, o *bucket.Outcome) {
+	if o.LockBegan && o.Paused {
+		n.observeOutcome(n.Limits().Resolve(t.Name, t.Key), t.Tier.Plan, t, o)
+		o.LockBegan = false
+	}
 }

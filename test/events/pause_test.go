@@ -203,6 +203,32 @@ func TestOperatorsSeeAndEndPauses(t *testing.T) {
 	})
 }
 
+// A stalled owner applies a pause after its sender has stopped waiting, and then gets it again.
+func TestPauseAtAStalledOwnerIsOneEvent(t *testing.T) {
+	c := harness.Start(t, harness.Config{Nodes: 3, Limits: vendorLimits, Flags: []string{"--forward-timeout", "200ms"}})
+	c.WaitSettled(true)
+	n, owner := c.Nodes()[0], c.Nodes()[1]
+	var key string
+	for i := 0; key == ""; i++ {
+		candidate := fmt.Sprint("vendor-", i)
+		a, err := n.Check(t.Context(), harness.Check{Limit: "requests", Key: candidate})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if a.Node == owner.ID {
+			key = candidate
+		}
+	}
+	began := time.Now()
+	owner.Stop()
+	pause(t, n, "requests", key)
+	owner.Continue()
+	wait.For(t, harness.Slow, "the pause to be delivered", func() bool {
+		return n.Metric("tokenring_owed_operations") == 0 && len(read(t, n, "type=paused").Events) > 0
+	})
+	expectOnePause(t, n, key, began)
+}
+
 // Below --min-nodes no owner decides, so none can confirm an unlock, and a pause is delivered later.
 func TestPausesWithoutAnOwner(t *testing.T) {
 	c := harness.Start(t, harness.Config{Nodes: 2, Limits: vendorLimits, Flags: []string{"--min-nodes", "2"}})

@@ -4,7 +4,7 @@
 //
 // The node that has answered a check records it, so Redis mode works alike. The owner's response tells which one check has begun a
 // lockout or a pause, and package node lets one node report each threshold. So each is recorded once, although nodes do not compare
-// their events.
+// their events. A pause is recorded by the owner of its key, since its sender may not wait for the response.
 //
 // Each node numbers its events, and a cursor has the last number that its consumer has got from each run of each node. Clocks
 // play no part in that, and the events of a node that has just joined are read from its first one.
@@ -64,7 +64,7 @@ type Event struct {
 	Limit string    `json:"limit"`
 	Key   string    `json:"key"`
 	Plan  string    `json:"plan"`
-	Node  string    `json:"node"` // that has answered the check
+	Node  string    `json:"node"` // that has answered the check; of a pause, the owner of its key
 
 	// Of denials:
 	Count      int64     `json:"count,omitempty"`
