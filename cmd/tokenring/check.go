@@ -93,6 +93,7 @@ type checkAnswer struct {
 	Plan       string `json:"plan"`
 	Wait       int64  `json:"wait_ms"`
 	Locked     bool   `json:"locked"`
+	PausedFor  int64  `json:"paused_for_ms"`
 	Banned     bool   `json:"banned"`
 
 	Results []checkAnswer `json:"results"` // one for each of several limits
@@ -276,7 +277,7 @@ func (a checkAnswer) outcome(request *checkRequest, withUsed bool) string {
 	switch {
 	case charged && a.Degraded:
 		return "accepted, and charged when the key's owner decides again"
-	case charged && (a.Locked || a.Banned):
+	case charged && (a.Locked || a.Banned || a.PausedFor > 0):
 		verdict = "charged"
 	case charged && !*a.Allowed:
 		owes := "charged, and the key owes tokens"
@@ -323,6 +324,8 @@ func (a checkAnswer) figures(withUsed bool) string {
 		line = "by the replica or the failure policy"
 	case a.Burst < 0:
 		line = "unlimited"
+	case a.PausedFor > 0:
+		line = fmt.Sprintf("paused, %d of %d left", a.Remaining, a.Burst)
 	case a.Locked:
 		line = fmt.Sprintf("locked out, %d of %d left", a.Remaining, a.Burst)
 	default:

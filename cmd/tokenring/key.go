@@ -194,7 +194,6 @@ type keyState struct {
 	checkAnswer
 	Window      int64 `json:"window_ms"`
 	LockedFor   int64 `json:"locked_for_ms"`
-	PausedFor   int64 `json:"paused_for_ms"`
 	ReservedFor int64 `json:"reserved_for_ms"`
 
 	Ban         *admin.Layer `json:"ban"`

@@ -106,7 +106,7 @@ type Config struct {
 	Events time.Duration
 	// NoEvents turns the event feed off. By default it is on.
 	NoEvents bool
-	// LogEvents lists the types of events that are also logged to Audit: "denied", "locked" or "threshold". By default,
+	// LogEvents lists the types of events that are also logged to Audit: "denied", "locked", "paused" or "threshold". By default,
 	// none are.
 	LogEvents []string
 

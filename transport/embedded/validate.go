@@ -271,7 +271,7 @@ func (p *problems) checkEvents(c *Config) {
 	}
 	for _, name := range c.LogEvents {
 		if kind, err := events.ParseType(name); err != nil {
-			p.add(fatal, "LogEvents", fmt.Sprintf("%.40q is not a type of event", name), "some of denied, locked and threshold")
+			p.add(fatal, "LogEvents", fmt.Sprintf("%.40q is not a type of event", name), "some of denied, locked, paused and threshold")
 		} else if kind == events.Denied && c.NoEvents {
 			p.add(fatal, "LogEvents", "denials cannot be folded while events are off", "only locked and threshold")
 		}

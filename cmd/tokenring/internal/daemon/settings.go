@@ -262,14 +262,14 @@ var settings = []setting{
 		set: func(s *Settings, v string) error { return setDuration(&s.Drain, v, 0, noMaximum) }},
 
 	{name: "events", field: "Events", kind: "duration", value: durationText(nodeDefaults.Events),
-		usage: "retention of denials, lockouts and thresholds for tokenring events, in at most 16 MiB; 0 turns events off",
+		usage: "retention of denials, lockouts, pauses and thresholds for tokenring events, in at most 16 MiB; 0 turns events off",
 		set: func(s *Settings, v string) error {
 			err := parseDuration(&s.Events, v)
 			s.NoEvents = s.Events == 0
 			return err
 		}},
 	{name: "log-events", field: "LogEvents", kind: "type,...", list: true,
-		usage: "types of events that are also logged, at every log level: denied, locked or threshold (default none)",
+		usage: "types of events that are also logged, at every log level: denied, locked, paused or threshold (default none)",
 		set:   func(s *Settings, v string) error { s.LogEvents = entries(v); return nil }},
 	{name: LogLevelName, kind: "level", value: "info",
 		usage: "minimum log level: debug, info, warn or error; audit lines are written at every level",
