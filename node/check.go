@@ -69,7 +69,8 @@ type Check struct {
 	// Recall marks an operator's check. It reaches the bucket even if the key is banned, and a quota fills in Answer.Customer.
 	Recall bool
 
-	inOneStep    bool           // it is a part of a multi-limit check that one owner decides: see colocated.go
+	isPart       bool           // it is one of several limits of a check; unlike Joint, this is also set on the last one
+	inOneStep    bool           // one owner decides all parts of its check together: see colocated.go
 	held         bool           // the tokens may yet be refunded, if another limit of the same check denies: see bucket.Take.Held
 	lease        bucket.LeaseID // the lease to acquire, renew or release, for a concurrency limit
 	keyFromLease bool           // Key comes from a lease, and is used as it is, even if the limit has begun to hash its keys since

@@ -119,7 +119,7 @@ func (n *Node) resolve(b *batch, i int, t *bucket.Take) *limits.Rule {
 	n.initAnswer(a, c, rule, key, choice)
 	maxPause := b.limits.maxPauses[name]
 	placement := b.limits.placementOf(name)
-	a.CanPause = maxPause > 0 && n.pauseObstacle() == nil
+	a.CanPause = maxPause > 0 && bucket.OpPause.Fits(rule.Limit) && n.pauseObstacle() == nil
 	a.Colocated = placement != name
 	a.Err = n.validateOptions(c, rule, a)
 	if a.Err != nil {
@@ -233,7 +233,7 @@ func (n *Node) validateOptions(c *Check, rule *limits.Rule, a *Answer) error {
 	case c.MaxWait <= 0:
 	case !a.Kind.row().Continuous:
 		return &WaitError{rule.Name}
-	case c.Joint && !c.inOneStep:
+	case c.isPart && !c.inOneStep:
 		return jointWaitError{&WaitError{rule.Name}, cmp.Or(n.oneStepObstacle(), notColocated)}
 	}
 	return nil
@@ -582,6 +582,9 @@ func (b *batch) adjustVerdicts() {
 			a.LockedFor, a.Paused = 0, false
 		case r.Shadow:
 			a.Wait = 0
+			if a.Paused && !c.Recall { // a client would enforce the pause during an outage
+				a.LockedFor, a.Paused = 0, false
+			}
 		}
 	}
 }

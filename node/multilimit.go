@@ -138,6 +138,9 @@ func (c *multiCall) split(checks []Check) {
 	}
 	for begin, end := range multiChecksIn(checks) {
 		c.all = append(c.all, multiCheck{parts: c.positions[begin:end]})
+		for i := begin; i < end; i++ {
+			c.checks[i].isPart = end-begin > 1
+		}
 	}
 	for i := range c.all {
 		j := &c.all[i]

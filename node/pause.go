@@ -38,7 +38,7 @@ func (n *Node) validatePause(c *Check, a *Answer) error {
 	case obstacle != nil:
 		return obstacle
 	case !a.CanPause:
-		return fmt.Errorf("pause_ms: limit %q cannot be paused: expected a limit with max_pause, such as max_pause: 10m", a.Limit)
+		return fmt.Errorf("pause_ms: limit %q cannot be paused: expected a rate, a quota or a window with max_pause, such as max_pause: 10m", a.Limit)
 	}
 	return nil
 }

@@ -199,7 +199,7 @@ func TestOperatorsSeeAndEndPauses(t *testing.T) {
 	t.Run("after max_pause is removed", func(t *testing.T) {
 		pause(t, n, "yearly", "stuck")
 		n.Operate("PUT", "/v1/limits/yearly", `{"quota":"10/876000h"}`)
-		expectOutput(t, n, "key unlock yearly stuck", 1, "the key is still paused")
+		expectOutput(t, n, "key unlock yearly stuck", 0, "10 of 10 left", "ended its pause")
 	})
 }
 
