@@ -6,7 +6,6 @@ import (
 
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/transport/identity"
-	"github.com/tokenring/tokenring/transport/internal/waitlist"
 	"github.com/tokenring/tokenring/transport/request"
 )
 
@@ -49,79 +48,56 @@ func (s *Server) authorize(x *exchange) error {
 // decideForGateway decides the checks of a gateway, and sleeps for their wait, since a gateway cannot. A check that
 // cannot wait is decided as one that does not: an error would make gateways fail open after an edit of the limit.
 func (s *Server) decideForGateway(x *exchange, address string) request.Response {
-	c := &x.checks[0] // only a single limit can wait
-	if c.MaxWait > 0 && !s.reserves(c.Limit) {
-		s.complain("a gateway sent max_wait_ms, but its request did not wait: expected a rate with max_wait", "limit", c.Limit)
-		c.MaxWait = 0
+	first := &x.checks[0] // all have the same MaxWait
+	if first.MaxWait > 0 && !s.canWait(x.checks) {
+		dropWait(x.checks)
 	}
 	var w *waiter
-	if c.MaxWait > 0 && c.DryCost == 0 {
+	if first.MaxWait > 0 && first.DryCost == 0 {
 		// The slot comes first, since a reservation cannot be cancelled.
-		if slot, ok := s.sleepers.acquire(c.Key, address); ok {
+		if slot, ok := s.sleepers.acquire(first.Key, address); ok {
 			defer s.sleepers.release(slot)
 			w = &waiter{list: &s.sleepers.waiting}
-			c.Standby = w
+			first.Standby = w
 		} else {
-			c.MaxWait = 0
+			dropWait(x.checks)
 		}
 	}
 	res := s.decide(x, identity.Client{})
-	if _, edited := errors.AsType[*node.WaitError](res.Err); edited {
-		c.MaxWait, c.Standby, x.answers = 0, nil, x.answers[:0]
+	if _, cannotWait := errors.AsType[*node.WaitError](res.Err); cannotWait {
+		s.complain(didNotWait, "error", res.Err)
+		dropWait(x.checks)
+		x.answers = x.answers[:0]
 		return s.decide(x, identity.Client{})
 	}
-	if res.Err == nil && w != nil {
-		if ticket := w.ticketFor(c, res.Answer); ticket != nil {
-			s.sleep(x, ticket, res.Answer)
-		}
+	if res.Err == nil && w != nil && w.join(first, res.Wait, x.answers) {
+		s.delay(x, w, res.Answer)
 	}
 	return res
 }
 
-// A waiter is the node.Standby of one request. If that finds the queue full, it can take the place of one that has left.
-type waiter struct {
-	list    *waitlist.List
-	claimed *waitlist.Ticket // nil unless it has taken such a place
+const didNotWait = "a gateway sent max_wait_ms, but its request did not wait"
+
+// canWait reports whether the checks of a gateway's request can get one wait, and logs the reason if not.
+func (s *Server) canWait(checks []node.Check) bool {
+	for i := range checks {
+		switch c := &checks[i]; {
+		case !s.reserves(c.Limit):
+			s.complain(didNotWait+": expected a rate with max_wait", "limit", c.Limit)
+			return false
+		case c.Key != checks[0].Key:
+			s.complain(didNotWait+": expected one key for all its limits, and so the same identify", "limit", c.Limit)
+			return false
+		}
+	}
+	return true
 }
 
-func lineOf(c *node.Check, a *node.Answer) waitlist.Line {
-	return waitlist.Line{Limit: a.Limit, Key: a.Key, Cost: c.Cost, Burst: a.Burst, FillTime: a.FillTime}
-}
-
-func (w *waiter) Claim(c *node.Check, denial *node.Answer) (wait time.Duration, ok bool) {
-	if denial.Degraded || denial.LockedFor > 0 {
-		return 0, false
+func dropWait(checks []node.Check) {
+	for i := range checks {
+		checks[i].MaxWait = 0
+		checks[i].Standby = nil
 	}
-	w.claimed = w.list.Standby(lineOf(c, denial), c.MaxWait)
-	if w.claimed == nil {
-		return 0, false
-	}
-	return max(time.Until(w.claimed.Start()), 0), true
-}
-
-// ticketFor returns nil if the request does not wait.
-func (w *waiter) ticketFor(c *node.Check, a *node.Answer) *waitlist.Ticket {
-	if w.claimed != nil || a.Wait == 0 {
-		return w.claimed
-	}
-	return w.list.Join(lineOf(c, a), a.Wait)
-}
-
-// sleep waits for a reservation, and updates its figures to the time of the response. A sleep that cannot be completed
-// becomes a denial, so that no request starts early.
-func (s *Server) sleep(x *exchange, ticket *waitlist.Ticket, a *node.Answer) {
-	begin := time.Now()
-	gone, stop := x.conn.watch()
-	completed := s.sleepers.sleep(ticket, gone)
-	stop()
-	slept := time.Since(begin)
-	if a.ResetAfter > 0 {
-		a.ResetAfter = max(a.ResetAfter-slept, 0)
-	}
-	if !completed {
-		a.Allowed, a.RetryAfter = false, max(request.MoreAfter(a, request.NewFigures(a)), time.Until(ticket.Start()))
-	}
-	x.span.Verdict(completed, false)
 }
 
 // complain logs a problem that its sender may not notice: gateways, for example, hide error replies from

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/valyala/fasthttp"
 
+	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/transport/identity"
 )
 
@@ -25,11 +26,16 @@ type bubble struct {
 }
 
 func inBubble(t *testing.T, file string, c Config, test func(*testing.T, *bubble)) {
+	inBubbleWith(t, file, self, c, test)
+}
+
+// inBubbleWith is inBubble for a node with these owners. nil stands for Redis mode.
+func inBubbleWith(t *testing.T, file string, owners node.Holders, c Config, test func(*testing.T, *bubble)) {
 	_ = new(fasthttp.ResponseHeader).Header() // starts the goroutine that keeps the date, which never ends
 	synctest.Test(t, func(t *testing.T) {
 		loopback := prefixes(t, "127.0.0.0/8")
 		if c.Limiter == nil {
-			c.Limiter, c.Identify = startNode(t, file), identify
+			c.Limiter, c.Identify = startNodeWith(t, file, owners), identify
 		}
 		c.Identity = identity.New(identity.Config{TrustedProxies: loopback, TrustedCallers: loopback})
 		b := &bubble{t: t, server: New(c), begin: time.Now(), dialed: make(chan net.Conn)}

@@ -11,8 +11,8 @@ import (
 
 const (
 	notWhole  = ` is not a whole number: expected one such as 1 or 20`
-	allFields = `: expected limit, key, cost, charge, period, plan, anchor_day, max_wait_ms, dry_run, rate, burst, quota, timezone, concurrent, hold, window, limits, keys or costs`
-	allParams = `: expected limit, key, cost, charge, period, plan, anchor_day, max_wait_ms, dry_run, rate, burst, quota, timezone, concurrent, hold, window, limits or costs`
+	allFields = `: expected limit, key, cost, charge, period, plan, anchor_day, max_wait_ms, pause_ms, dry_run, rate, burst, quota, timezone, concurrent, hold, window, limits, keys or costs`
+	allParams = `: expected limit, key, cost, charge, period, plan, anchor_day, max_wait_ms, pause_ms, dry_run, rate, burst, quota, timezone, concurrent, hold, window, limits or costs`
 )
 
 func TestBadBodies(t *testing.T) {

@@ -12,6 +12,8 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/node/ownership"
+	"github.com/tokenring/tokenring/node/protocol"
 	"github.com/tokenring/tokenring/ring"
 )
 
@@ -25,15 +27,30 @@ func alone(t *testing.T, file string) string {
 
 func startNode(t *testing.T, file string) *node.Node {
 	t.Helper()
+	return startNodeWith(t, file, self)
+}
+
+// oneOwner is the incarnation of the node that owns all partitions, or 0 if none is known.
+type oneOwner uint64
+
+const self oneOwner = 1
+
+func (o oneOwner) Route(int) ownership.Route { return ownership.Route{To: uint64(o)} }
+func (oneOwner) Missed(int, ownership.Epoch) {}
+func (oneOwner) Changed() <-chan struct{}    { return nil }
+
+func startNodeWith(t *testing.T, file string, owners node.Holders) *node.Node {
+	t.Helper()
 	set, err := limits.Parse([]byte(file), limits.Allow)
 	if err != nil {
 		t.Fatal(err)
 	}
 	n := node.New(node.Config{
 		Budget: time.Minute,
-		ID:     "a", Boot: 1, Limits: set, Logger: slog.New(slog.DiscardHandler),
+		ID:     "a", Boot: uint64(self), Holders: owners, Limits: set, Logger: slog.New(slog.DiscardHandler),
 		Store: node.Memory(bucket.New(bucket.Config{Shards: ring.Partitions})),
 	})
+	n.SetProtocol(protocol.Colocation)
 	n.Start()
 	t.Cleanup(func() { _ = n.Close(context.Background()) })
 	return n

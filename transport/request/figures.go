@@ -37,6 +37,8 @@ func NewFigures(a *node.Answer) Figures {
 // MoreAfter returns the time until more tokens are there, or bucket.Never if that is not known.
 func MoreAfter(a *node.Answer, f Figures) time.Duration {
 	switch {
+	case a.Paused && a.Kind == node.Quota && a.Used < a.Burst:
+		return a.LockedFor
 	case a.Kind == node.Quota, a.Kind == node.Window: // the figures do not say when the oldest hit expires
 		return f.ResetAfter
 	case a.Kind == node.Concurrent:

@@ -217,7 +217,7 @@ func (r *Request) fill(c *node.Check, client identity.Client) error {
 	}
 	use := Use{Op: c.Op(), Key: r.Key != nil, Inline: r.inline(), Plan: r.Plan != "", AnchorDay: r.AnchorDay != nil}
 	if r.PauseMS != nil {
-		use.Op = bucket.OpPause // even a pause of 0 ms, which only peeks
+		use.Op = bucket.OpPause // even a pause of 0 ms, which only peeks, on any limit: a vendor may send Retry-After: 0
 	}
 	if err := Permit(client, use); err != nil {
 		return err

@@ -102,7 +102,7 @@ func (e extras) write(r *reply, answers []node.Answer) {
 		r.int(request.InUnits(a.Wait, time.Millisecond))
 	}
 	if e.locked {
-		r.value(bit(a.LockedFor > 0))
+		r.value(bit(a.LockedFor > 0 && !a.Paused))
 	}
 }
 

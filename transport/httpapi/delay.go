@@ -1,0 +1,152 @@
+package httpapi
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/internal/waitlist"
+	"github.com/tokenring/tokenring/transport/request"
+)
+
+// This file delays the response to a gateway until the start time of its reservation, or of one that another request has
+// abandoned. A pause may have begun since that one was granted, and through any node. So a request that is about to use
+// such a borrowed start time first peeks at its buckets, and goes back to its own start time if the key is paused.
+
+// A waiter is the place of one request in the waitlist. It is also its node.Standby: a request that finds the queue of a
+// single rate full can take the place of one that has left.
+type waiter struct {
+	list   *waitlist.List
+	line   waitlist.Line
+	ticket *waitlist.Ticket // nil unless the request waits
+
+	// The start time of the request's own reservation lies between these two, which are moments apart. They are zero if it
+	// has taken the place of another request.
+	earliest, latest time.Time
+}
+
+// lineOf returns the line of a request with an answer for each of its limits. Requests share a line only if they name the
+// same limits, since a start time is valid only for the buckets that were charged for it.
+func lineOf(c *node.Check, answers []node.Answer) waitlist.Line {
+	a := &answers[0]
+	line := waitlist.Line{Limit: a.Limit, Key: a.Key, Cost: c.Cost, Burst: a.Burst, FillTime: a.FillTime}
+	for i := 1; i < len(answers); i++ {
+		line.Limit += fmt.Sprintf(",%s %d %d", answers[i].Limit, answers[i].Burst, answers[i].FillTime)
+	}
+	return line
+}
+
+func (w *waiter) Claim(c *node.Check, denial *node.Answer) (wait time.Duration, ok bool) {
+	if denial.Degraded || denial.LockedFor > 0 {
+		return 0, false
+	}
+	w.line = lineOf(c, []node.Answer{*denial})
+	w.ticket = w.list.Standby(w.line, c.MaxWait)
+	if w.ticket == nil {
+		return 0, false
+	}
+	return max(time.Until(w.ticket.Start()), 0), true
+}
+
+// join enters a decided request in the waitlist if it has a wait, and reports whether it is there.
+func (w *waiter) join(c *node.Check, wait time.Duration, answers []node.Answer) bool {
+	if w.ticket == nil && wait > 0 {
+		w.line = lineOf(c, answers)
+		w.earliest = time.Now().Add(wait)
+		w.ticket = w.list.Join(w.line, wait)
+		w.latest = time.Now().Add(wait)
+	}
+	return w.ticket != nil
+}
+
+// hasBorrowed reports whether the ticket has the start time of another request.
+func (w *waiter) hasBorrowed() bool {
+	return w.earliest.IsZero() || w.ticket.Start().Before(w.earliest)
+}
+
+// takeBack gets a new ticket for the start time that the request has left vacant when it borrowed an earlier one. It
+// reports false if there is none.
+func (w *waiter) takeBack() bool {
+	if w.latest.IsZero() {
+		return false
+	}
+	ticket := w.list.Standby(w.line, time.Until(w.latest))
+	if ticket != nil {
+		w.ticket = ticket
+	}
+	return ticket != nil
+}
+
+// delay waits for a reservation, and updates the verdict and the answers of x to the time of the response. A sleep that
+// cannot be completed becomes a denial, so that no request starts early.
+func (s *Server) delay(x *exchange, w *waiter, verdict *node.Answer) {
+	begin := time.Now()
+	completed, retryAfter := s.sleepUntilStart(x, w)
+	slept := time.Since(begin)
+	for i := range x.answers {
+		age(&x.answers[i], slept)
+	}
+	if verdict != &x.answers[0] {
+		age(verdict, slept)
+	}
+	if !completed {
+		verdict.Allowed = false
+		verdict.RetryAfter = max(request.MoreAfter(verdict, request.NewFigures(verdict)), retryAfter)
+	}
+	x.span.Verdict(completed, false)
+}
+
+// sleepUntilStart reports whether the request may start now. If not, a retry is futile before retryAfter has passed.
+func (s *Server) sleepUntilStart(x *exchange, w *waiter) (ok bool, retryAfter time.Duration) {
+	gone, stop := x.conn.watch()
+	defer stop()
+	canPause := false
+	for i := range x.answers {
+		canPause = canPause || x.answers[i].CanPause
+	}
+	for s.sleepers.sleep(w.ticket, gone) {
+		if !canPause || !w.hasBorrowed() {
+			return true, 0
+		}
+		pause := s.pauseLeft(x.checks)
+		if pause == 0 {
+			return true, 0
+		}
+		if !w.takeBack() {
+			return false, pause
+		}
+	}
+	return false, time.Until(w.ticket.Start())
+}
+
+// pauseLeft returns for how long an enforced limit of the checks is still paused, or 0. A limit that can be paused, and
+// whose owner is late, counts as paused for a second.
+func (s *Server) pauseLeft(checks []node.Check) (left time.Duration) {
+	peeks := make([]node.Check, len(checks))
+	for i := range checks {
+		c := &checks[i]
+		// Recall keeps the peek out of the metrics, since no client has sent it.
+		peeks[i] = node.Check{Limit: c.Limit, Key: c.Key, Literal: c.Literal, Plan: c.Plan, Recall: true}
+	}
+	answers := make([]node.Answer, len(peeks))
+	s.gate.Decide(s.ctx, identity.Client{}, 0, peeks, answers)
+	for i := range answers {
+		switch a := &answers[i]; {
+		case a.Shadow:
+		case a.Paused:
+			left = max(left, a.LockedFor)
+		case a.Degraded && a.CanPause:
+			left = max(left, time.Second)
+		}
+	}
+	return left
+}
+
+// age makes the times of an answer count from a later moment.
+func age(a *node.Answer, by time.Duration) {
+	if a.ResetAfter > 0 {
+		a.ResetAfter = max(a.ResetAfter-by, 0)
+	}
+	a.LockedFor = max(a.LockedFor-by, 0)
+}
