@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/transport/identity"
 )
@@ -144,5 +145,17 @@ func TestAuthorizeCountsBothKeysOfARepeatedHeader(t *testing.T) {
 	conn.receive("GET")
 	if got := l.checks(); len(got) != 3 || got[0].Key != "a" || got[2].Limit != "per-key" || got[2].Key != "c" {
 		t.Errorf("asked %+v, expected the keys a and c of per-key", got)
+	}
+}
+
+// Two values of the header may stand for one key. An error would let the client past a gateway that fails open.
+func TestRepeatedHeaderWithOneKey(t *testing.T) {
+	long := strings.Repeat("k", bucket.MaxKeyBytes+1)
+	for _, values := range [][2]string{{"192.0.2.1", "192.0.2.2"}, {"", "192.0.2.1"}, {long, bucket.KeyOf(long)}, {bucket.KeyOf(long), long}} {
+		inBubble(t, "limits: [{name: per-key, rate: 1/s, burst: 1, secret: true}]", Config{}, func(t *testing.T, b *bubble) {
+			b.expect(b.send(get("/v1/authorize/per-key", "X-Api-Key: "+values[0], "X-Api-Key: "+values[1])), 200, 0)
+			real := slices.MaxFunc(values[:], func(a, b string) int { return len(a) - len(b) })
+			b.expect(b.send(get("/v1/authorize/per-key", "X-Api-Key: "+real)), 429, 0)
+		})
 	}
 }

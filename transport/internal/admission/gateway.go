@@ -35,8 +35,8 @@ type GatewayRequest struct {
 func (g *Gate) AppendForGateway(
 	to []node.Check, e identity.Evidence, sent Headers, asked GatewayRequest,
 ) (checks []node.Check, address string, err error) {
-	names := g.repeatAmbiguous(asked, sent)
-	if len(asked.Limits) == 1 && len(names) > 1 {
+	names := g.repeatAmbiguous(asked, e.Peer, sent)
+	if len(names) > len(asked.Limits) {
 		asked.MaxWaitMS = nil // only a single key can wait
 	}
 	r := request.Request{Limits: names, MaxWaitMS: asked.MaxWaitMS, DryRun: asked.DryRun}
@@ -50,7 +50,7 @@ func (g *Gate) AppendForGateway(
 				value = lastValue(header, sent)
 			}
 			key = g.config.Identity.NamedBy(header, e.Peer, value)
-			if bucket.IsDigest(value) {
+			if bucket.IsDigest(value) && !isDigestOfLast(value, header, sent) {
 				digests = append(digests, len(to)+i)
 			} else if value == "" && g.config.MissingHeader != nil {
 				g.config.MissingHeader(name, header)
@@ -80,20 +80,28 @@ func (g *Gate) AppendForGateway(
 	return to, address, nil
 }
 
-// repeatAmbiguous returns the limits of a request, and once more those whose header the client has sent with different values.
-// The service behind the gateway may read the first or the last, so both keys count.
-func (g *Gate) repeatAmbiguous(asked GatewayRequest, sent Headers) []string {
+// repeatAmbiguous returns the limits of a request, and once more those whose header the client has sent with different keys.
+// The service behind the gateway may read the first or the last, so both count. Values that differ can still be one key,
+// such as the client's address. Naming that twice would be an error, and the gateway might fail open.
+func (g *Gate) repeatAmbiguous(asked GatewayRequest, gateway netip.Addr, sent Headers) []string {
 	names := slices.Clip(asked.Limits)
 	for _, name := range asked.Limits {
 		header := g.config.Identify(name)
 		if header == "" || len(names) >= request.MaxLimits || len(sent.PeekAll(header)) < 2 {
 			continue
 		}
-		if lastValue(header, sent) != limits.CanonicalValue(header, string(sent.Peek(header))) {
+		first := limits.CanonicalValue(header, string(sent.Peek(header)))
+		if g.config.Identity.Named(gateway, first) != g.config.Identity.Named(gateway, lastValue(header, sent)) {
 			names = append(names, name)
 		}
 	}
 	return names
+}
+
+// isDigestOfLast reports whether a digest stands for the last value of the header, which is too long to be a key.
+func isDigestOfLast(digest, header string, sent Headers) bool {
+	last := lastValue(header, sent)
+	return last != digest && bucket.KeyOf(last) == digest
 }
 
 func lastValue(header string, sent Headers) string {
