@@ -21,7 +21,7 @@ const vendorLimits = `limits:
 - {name: trial, rate: 1/s, burst: 1, max_wait: 1m, max_pause: 1m, shadow: true, colocate_with: tokens}
 - {name: daily, quota: 100/day, max_pause: 1m, colocate_with: tokens}
 - {name: login, window: 5/10s, max_pause: 1m}
-- {name: wide, rate: 1/s, burst: 100, max_pause: 1m}
+- {name: wide, rate: 1/s, burst: 100, max_pause: 1m, overrides: [{key: vip, unlimited: true}, {key: blocked, burst: 0}]}
 - {name: apart, rate: 1/s, burst: 1, max_wait: 1m}`
 
 func (b *bubble) authorize(limits string, headers ...string) *client {

@@ -56,6 +56,8 @@ func TestPauseFields(t *testing.T) {
 		{get("/v1/check?limit=tokens&pause_ms=1000", "Prefer: details"), 200, `"repeatable":true`, true},
 		{get("/v1/check?limit=daily&pause_ms=1000", "Prefer: details"), 200, `"repeatable":false`, false}, // it describes takes
 		{get("/v1/check?limit=tokens&pause_ms=0"), 200, `"degraded":false,"node"`, false},
+		{get("/v1/check?limit=wide&key=vip&pause_ms=1000"), 200, `"degraded":false,"node"`, false},
+		{get("/v1/check?limit=wide&key=blocked&pause_ms=1000"), 200, `"degraded":false,"node"`, false},
 		{get("/v1/check?limit=apart&pause_ms=0"), 200, `"remaining":1,`, false},
 		{post("/v1/check", `{"limit":"apart","pause_ms":null}`), 200, `"remaining":0,`, false},
 		{post("/v1/checks", `{"checks":[{"limit":"apart","pause_ms":1},{"limit":"apart"}]}`), 200, `max_pause: 10m"}},{"allowed":true`, false},
