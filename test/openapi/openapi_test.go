@@ -28,6 +28,8 @@ const (
   - {name: trial, burst: 0, shadow: true}
   - {name: tiers, quota: 5/month, anchor_day: 1, notify_at: [1], plans: {pro: {quota: 50/month}, top: {unlimited: true}}}
   - {name: paced, rate: 1/h, burst: 1, max_wait: 2h}
+  - {name: tokens, rate: 1/h, burst: 1, max_wait: 2h, max_pause: 1h}
+  - {name: requests, rate: 1/h, burst: 1, max_wait: 2h, colocate_with: tokens}
   - {name: login, window: 1/1h, lockout: 1h}
   - {name: banned, burst: 0}`
 	rulesFile  = "domain: shop\ndescriptors: [{key: user, rate_limit: {name: users, unit: year, requests_per_unit: 2}}]"
@@ -110,6 +112,7 @@ func TestEveryOperation(t *testing.T) {
 	s.admin.token = adminToken
 
 	checks(s.client)
+	pauses(s.client)
 	badChecks(s.client)
 	gateways(s.client)
 	leases(s.client)
@@ -173,6 +176,16 @@ func checks(p port) {
 		{"concurrent":1,"hold":"1s"},{"quota":"1/day","timezone":"UTC","charge":true},{"rate":"1/s","burst":2},{"burst":1}]}`)
 }
 
+func pauses(p port) {
+	p.valid(200, "GET /v1/check?limit=tokens&key=ann&pause_ms=60000", "")
+	p.valid(200, "POST /v1/checks", `{"checks":[{"limits":["tokens","requests"],"key":"ann","pause_ms":60000}]}`)
+	p.valid(429, "POST /v1/check", `{"limits":["tokens","requests"],"key":"ann"}`)
+	p.valid(200, "POST /v1/check", `{"limits":["tokens","requests"],"key":"ann","max_wait_ms":3600000}`)
+	p.valid(400, "POST /v1/check", `{"limit":"requests","pause_ms":1}`)
+	p.invalid(400, "POST /v1/check", `{"limit":"tokens","pause_ms":-1}`)
+	p.valid(200, "GET /v1/authorize/tokens,requests;max_wait_ms=1", "")
+}
+
 func badChecks(p port) {
 	p.valid(404, "GET /v1/check?limit=nobody", "")
 	p.valid(400, "POST /v1/check", `{"limit":"slots","cost":2}`)
@@ -223,6 +236,7 @@ func edits(p port) {
 	p.valid(200, "PUT /v1/limits/new", `{"rate":"10/h","burst":15,"on_failure":"deny","identify":"header:X-Api-Key","secret":true,"shadow":true}`)
 	p.valid(200, "PUT /v1/limits/monthly", `{"quota":"5/month","timezone":"Europe/Berlin","overrides":[{"key":"a","quota":"9/month"}]}`)
 	p.valid(200, "PUT /v1/limits/jobs", `{"concurrent":2,"hold":"1h"}`)
+	p.valid(200, "PUT /v1/limits/images", `{"rate":"5/m","max_pause":"1m","colocate_with":"tokens"}`)
 	p.valid(200, "PUT /v1/limits/free", `{"unlimited":true}`)
 	p.valid(200, "PUT /v1/limits/doubtful", `{"quota":"5/24h","timezone":"Europe/Berlin"}`)
 	p.valid(200, "PUT /v1/limits/paid", `{"quota":"5/month","plans":{"pro":{"quota":"50/month"},"top":{"unlimited":true}},
@@ -277,6 +291,8 @@ func state(p port) {
 	p.valid(200, "PATCH /v1/limits/tiers/overrides?key=ann", `{"plan":null}`)
 	p.valid(200, "DELETE /v1/keys/tiers/ban?key=ann", "")
 	p.valid(200, "DELETE /v1/keys/tiers/grant?key=ann", "")
+	p.valid(200, "GET /v1/keys/tokens?key=ann", "")
+	p.valid(200, "DELETE /v1/keys/tokens/lock?key=ann", "")
 	p.valid(200, "DELETE /v1/keys/login/lock?key=ann", "")
 	p.valid(200, "DELETE /v1/keys/login/lock?all=true", "")
 	p.valid(200, "DELETE /v1/keys/login?all=true", "")
@@ -285,7 +301,7 @@ func state(p port) {
 	p.valid(200, "GET /v1/usage/daily?period=current", "")
 	p.valid(400, "GET /v1/usage/daily?period=previous", "")
 	p.valid(404, "GET /v1/top?limit=nobody", "")
-	p.valid(200, "GET /v1/events?since=1h&type=denied,locked,threshold", "")
+	p.valid(200, "GET /v1/events?since=1h&type=denied,locked,paused,threshold", "")
 	p.valid(200, "GET /v1/events?limit=api&order=newest&page_size=1", "")
 	p.valid(400, "GET /v1/events?cursor=x", "")
 	p.valid(404, "GET /v1/limits/nobody/suggest", "")

@@ -93,7 +93,18 @@ paths:
             type: integer
             format: int64
             minimum: 0
-            description: Milliseconds that the caller would wait for the tokens of a single named rate, capped by the limit's `max_wait`. The caller sleeps for `wait_ms`.
+            description: |
+              Milliseconds that the caller would wait for the tokens of a named rate, capped by the limit's `max_wait`. The caller sleeps for `wait_ms`.
+              Several `limits` get one wait, capped by their shortest `max_wait`, if they are colocated rates with one key. Redis mode rejects that.
+        - name: pause_ms
+          in: query
+          schema: &pauseMsField
+            type: integer
+            format: int64
+            minimum: 0
+            description: |
+              Pause the key for this many milliseconds, capped by the limit's `max_pause`, and take nothing. A pause is never shortened, and 0 only
+              peeks. With `limits`, it pauses those that have `max_pause`. Trusted callers only. Redis mode rejects it.
         - name: dry_run
           in: query
           schema: &dryRunField
@@ -236,8 +247,9 @@ paths:
         in: query
         description: |
           The node delays its response for up to this long, capped by the limit's `max_wait`, until the request's token
-          is due. The request does not wait if the value is invalid, if it does not name a single rate with `max_wait`,
-          or if the node has no free slot (`--max-sleepers`). The gateway's timeout must exceed the wait.
+          is due. The request does not wait if the value is invalid, if it names a limit that is not a rate with `max_wait`,
+          if its limits are not colocated or have different keys, or if the node has no free slot (`--max-sleepers`).
+          The gateway's timeout must exceed the wait.
         schema: {type: integer, format: int64, minimum: 0}
       - name: X-Api-Key
         in: header
@@ -586,8 +598,8 @@ paths:
     delete:
       <<: *adminOperation
       operationId: unlockKey
-      summary: End the lockout of a key
-      description: A quota keeps its usage. A rate or a window is reset, since the key's next check would otherwise lock it again.
+      summary: End the lockout or the pause of a key
+      description: A quota keeps its usage. A rate or a window with `lockout` is reset, since the key's next check would otherwise lock it again.
       parameters: *keyOrAll
       responses: *restoreResponses
 
@@ -716,12 +728,12 @@ paths:
     get:
       <<: *adminOperation
       operationId: listEvents
-      summary: List the denials, lockouts and thresholds of all nodes
+      summary: List the denials, lockouts, pauses and thresholds of all nodes
       description: To follow the feed, repeat the request with the same filters and the last `next_cursor`, at any node.
       parameters:
         - {name: limit, in: query, description: Only the events of this limit., schema: {type: string}}
         - {name: key, in: query, description: "Only those of this key, which may be a digest.", schema: {type: string}}
-        - {name: type, in: query, description: "Only these types, separated by commas: `denied`, `locked` or `threshold`.", schema: {type: string}}
+        - {name: type, in: query, description: "Only these types, separated by commas: `denied`, `locked`, `paused` or `threshold`.", schema: {type: string}}
         - {name: since, in: query, description: "A duration such as `2h`, or a time. A cursor keeps that of its first request.", schema: {type: string}}
         - {name: cursor, in: query, description: The `next_cursor` of an earlier response., schema: {type: string}}
         - name: order
@@ -1116,7 +1128,7 @@ components:
 
   responses:
     Allowed:
-      description: The check is allowed, or it was a charge.
+      description: The check is allowed, or it was a charge or a pause.
       headers: *limitHeaders
       content: {application/json: {schema: {$ref: "#/components/schemas/Decision"}}}
     Denied:
@@ -1214,6 +1226,7 @@ components:
         cost: *costField
         charge: *chargeField
         max_wait_ms: *maxWaitMsField
+        pause_ms: *pauseMsField
         dry_run: *dryRunField
         period: *periodField
         plan: *planField
@@ -1249,6 +1262,7 @@ components:
         shadow_denied: {type: boolean, description: Present and true if a limit in shadow mode would have denied the check.}
         wait_ms: {type: integer, format: int64, minimum: 1, description: Milliseconds that the caller has to sleep before it proceeds. Absent if it need not wait.}
         locked: {type: boolean, description: "Present and true if the key is locked out, and so is denied even if it has tokens."}
+        paused_for_ms: {type: integer, format: int64, minimum: 1, description: "Milliseconds until the key's pause ends. Absent if it has none, or if the response is degraded."}
         banned: {type: boolean, description: Present and true if the key is banned.}
         plan: {type: string, description: "The plan that applied, if any."}
         used: {type: integer, format: int64, description: Tokens of a quota used in this period. It can exceed `burst` after a charge.}
@@ -1293,7 +1307,8 @@ components:
           - *decision
           - &totals
             count: {type: integer, description: "Of a reset or an unlock: the keys that had usage or a lock."}
-            unlocked: {type: integer, description: How many of them had a lock.}
+            unlocked: {type: integer, description: How many of them had a lockout or a pause.}
+            unpaused: {type: integer, description: How many of those had a pause. Absent if none had.}
             erased: {type: integer, format: int64, description: The usage that is gone. That of a locked rate or window is not known.}
             billed: {type: boolean, description: The usage is gone from the report of a quota with `keep_usage`.}
             warnings: {type: array, description: Why it may not have the intended effect., items: {type: string}}
@@ -1306,6 +1321,8 @@ components:
             parameters: {type: string, description: "For people, such as `quota 1000/month, plus a grant of 50`."}
             shadow: {type: boolean}
             lockout: {type: string}
+            max_pause: {type: string}
+            colocate_with: {type: string}
             limit: {$ref: "#/components/schemas/Terms"}
             override: {$ref: "#/components/schemas/Override"}
             plan_from: {type: string, description: Who has named the plan., enum: [override, request, last_check]}
@@ -1331,8 +1348,8 @@ components:
       properties:
         state:
           type: string
-          description: The last four deny. `blocked` means parameters that allow nothing, `near_quota` a usage of 80 % or more, and `partly_denied` that a recent denial would be repeated for its cost or its plan.
-          enum: [unused, allowed, shadow_denied, near_quota, partly_denied, unknown, exhausted, locked, blocked, banned]
+          description: The last five deny. `blocked` means parameters that allow nothing, `near_quota` a usage of 80 % or more, and `partly_denied` that a recent denial would be repeated for its cost or its plan.
+          enum: [unused, allowed, shadow_denied, near_quota, partly_denied, unknown, exhausted, paused, locked, blocked, banned]
         summary: {type: string, description: "For people, such as `Banned from api`. With `until`, the sentence goes on with that word and time."}
         until: {type: string, format: date-time}
         commands: {type: array, description: "Command lines that change the verdict, quoted for a shell.", items: {type: string}}
@@ -1486,6 +1503,9 @@ components:
           - &denial
             max_wait: {type: string, description: "The longest wait for a reservation, such as `5s`. Only for a rate, and at most `24h`."}
             lockout: {type: string, description: "How long a key stays denied after its first denial, such as `15m`. For a rate, a quota or a window."}
+            max_pause: {type: string, description: "The longest pause that `pause_ms` can set, such as `10m`. For a rate, a quota or a window."}
+          - &placement
+            colocate_with: {type: string, description: "Another limit, whose owner for a key also owns this limit's bucket. A check of both is then decided in one step."}
           - &billing
             plans: {type: object, description: Tiers by name. They share one bucket per key., additionalProperties: {$ref: "#/components/schemas/Plan"}}
             plan_from: {type: string, description: "The header in which trusted gateways name the plan, such as `header:X-Plan`."}
@@ -1562,7 +1582,7 @@ components:
       type: object
       required: [name, version, origin]
       properties:
-        <<: [*terms, *options, *denial, *billing]
+        <<: [*terms, *options, *denial, *placement, *billing]
         name: {type: string}
         overrides: {type: array, items: {$ref: "#/components/schemas/Override"}}
         bans: {type: array, items: {$ref: "#/components/schemas/Layer"}}
@@ -1763,7 +1783,7 @@ components:
       required: [id, type, time, limit, key, plan, node]
       properties:
         id: {type: string}
-        type: &eventType {type: string, enum: [denied, locked, threshold]}
+        type: &eventType {type: string, enum: [denied, locked, paused, threshold]}
         time: {type: string, format: date-time}
         limit: {type: string}
         key: {type: string, description: "The key, or its digest if the limit is secret."}
@@ -1771,12 +1791,12 @@ components:
         node: {type: string, description: The node that answered the check.}
         count: {type: integer, format: int64, description: "Of `denied`: the denials from `time` to `last_time`."}
         last_time: {type: string, format: date-time}
-        reason: {type: string, enum: [exhausted, locked, banned, too_large, degraded]}
+        reason: {type: string, enum: [exhausted, locked, paused, banned, too_large, degraded]}
         shadow: {type: boolean, description: The checks were allowed nevertheless.}
         cost: {type: integer, format: int64, description: Of the first denied check.}
         burst: {type: integer, format: int64, description: As in the response to that check.}
         parameters: {type: string, description: "The limit's numbers at that time, such as `rate 10/s, burst 20`."}
-        until: {type: string, format: date-time, description: "Of `locked`: the end of the lockout."}
+        until: {type: string, format: date-time, description: "Of `locked`: the end of the lockout. Of `paused`: the end that the pause had when it began."}
         percent: {type: integer, description: "Of `threshold`: the one that was crossed."}
         used: {type: integer, format: int64}
         quota: {type: integer, format: int64, description: "That applied to the key, with its grant."}
@@ -2001,7 +2021,7 @@ components:
       type: object
       required: *counted
       properties:
-        <<: [*history, *denial, *billing]
+        <<: [*history, *denial, *placement, *billing]
         expiring: {type: integer, description: Number of overrides that will expire.}
         expired: {type: integer, description: Number of overrides that have expired.}
         next_expiry: {type: string, format: date-time, description: When the next override expires.}
