@@ -28,12 +28,14 @@ const (
 	keyToken   = "names-any-key-0001"
 	checkToken = "only-own-address-0002"
 
-	limitsFile = `limits: [{name: rate, rate: 0, burst: 20}, {name: quota, quota: 20/876000h}, {name: slots, concurrent: 20, hold: 1h},
+	limitsFile = `limits: [{name: rate, rate: 0, burst: 20, max_pause: 1h}, {name: quota, quota: 20/876000h, max_pause: 1h},
+  {name: slots, concurrent: 20, hold: 1h},
   {name: tiers, quota: 1000/876000h, plans: {pro: {quota: 5000/876000h}}, plan_from: "header:X-Plan"},
-  {name: tokens, quota: 9000/876000h}, {name: billed, quota: 1000/month, anchor_day: 1}, {name: window, window: 20/24h},
+  {name: tokens, quota: 9000/876000h}, {name: billed, quota: 1000/month, anchor_day: 1}, {name: window, window: 20/24h, max_pause: 1h},
   {name: paced, rate: 1/h, burst: 20, max_wait: 2h}, {name: unpaced, rate: 1/h, burst: 20}, {name: quick, rate: 25/s, burst: 1, max_wait: 1m},
   {name: locking-rate, rate: 1/h, burst: 20, lockout: 100h}, {name: locking-quota, quota: 20/876000h, lockout: 100h},
-  {name: locking-window, window: 20/24h, lockout: 100h}, {name: trial, rate: 0, burst: 20, shadow: true}]`
+  {name: locking-window, window: 20/24h, lockout: 100h}, {name: trial, rate: 0, burst: 20, shadow: true},
+  ` + vendorLimits + "]"
 	rulesFile  = "domain: shop\ndescriptors: [{key: user, rate_limit: {unit: year, requests_per_unit: 20}}]"
 	tokensFile = "anonymous: %t\ntokens: [{name: a, token: " + keyToken + ", may: [key]}, {name: b, token: " + checkToken + ", may: [check]}]"
 )
@@ -57,7 +59,7 @@ var (
 )
 
 // inBothModes runs a test on three nodes with buckets in memory, and on three in Redis mode.
-func inBothModes(t *testing.T, anonymous bool, test func(*testing.T, []*harness.Node)) {
+func inBothModes(t *testing.T, anonymous bool, test func(t *testing.T, nodes []*harness.Node, inRedis bool)) {
 	for _, backend := range []string{"cluster", "redis"} {
 		t.Run(fmt.Sprintf("%s,anonymous=%t", backend, anonymous), func(t *testing.T) {
 			listed := trusted.addr + "," + unidentified.addr
@@ -69,7 +71,7 @@ func inBothModes(t *testing.T, anonymous bool, test func(*testing.T, []*harness.
 			if backend == "redis" {
 				flags = append(flags, "--redis-url", redistest.Start(t).URL())
 			}
-			test(t, harness.Start(t, harness.Config{Nodes: 3, RESP: true, Limits: limitsFile, Flags: flags}).Nodes())
+			test(t, harness.Start(t, harness.Config{Nodes: 3, RESP: true, Limits: limitsFile, Flags: flags}).Nodes(), backend == "redis")
 		})
 	}
 }

@@ -20,7 +20,27 @@ import (
 )
 
 // A call is a check. Without a key it is for the caller's address.
-type call = harness.Check
+type call struct {
+	Limit     string   `json:"limit,omitempty"`
+	Limits    []string `json:"limits,omitempty"`
+	Window    string   `json:"window,omitempty"`
+	Key       string   `json:"key,omitempty"`
+	Keys      []string `json:"keys,omitempty"`
+	Cost      *int64   `json:"cost,omitempty"`
+	Costs     []int64  `json:"costs,omitempty"`
+	Plan      string   `json:"plan,omitempty"`
+	AnchorDay int      `json:"anchor_day,omitempty"`
+	Charge    bool     `json:"charge,omitempty"`
+	DryRun    bool     `json:"dry_run,omitempty"`
+	MaxWaitMS int64    `json:"max_wait_ms,omitempty"`
+	PauseMS   *int64   `json:"pause_ms,omitempty"`
+}
+
+// An answer is a response in JSON.
+type answer struct {
+	harness.Answer
+	PausedForMS int64 `json:"paused_for_ms"`
+}
 
 // A result has the parts of a response that all front ends send.
 type result struct {
@@ -30,18 +50,23 @@ type result struct {
 	// Only of named limits.
 	burst int64
 	reset int64 // seconds
+	retry int64 // seconds; 0 if the check was allowed or refused
 
 	// Not of gateways.
-	waitMS int64
-	locked bool
+	waitMS   int64
+	locked   bool
+	pausedMS int64 // not of RESP either
 }
 
-func resultOfJSON(a harness.Answer) result {
-	return result{a.Allowed, a.Lease, a.Burst, a.ResetAfterMS / 1000, a.WaitMS, a.Locked}
+func resultOfJSON(a answer) result {
+	return result{a.Allowed, a.Lease, a.Burst, a.ResetAfterMS / 1000, a.RetryAfterMS / 1000, a.WaitMS, a.Locked, a.PausedForMS}
 }
 
 func resultOfProto(m *tokenringv1.CheckResponse) result {
-	return result{m.GetAllowed(), m.GetLease(), m.GetBurst(), m.GetResetAfterMs() / 1000, m.GetWaitMs(), m.GetLocked()}
+	return result{
+		m.GetAllowed(), m.GetLease(), m.GetBurst(), m.GetResetAfterMs() / 1000, m.GetRetryAfterMs() / 1000,
+		m.GetWaitMs(), m.GetLocked(), m.GetPausedForMs(),
+	}
 }
 
 // A frontEnd is one way to reach a bucket.
@@ -58,14 +83,18 @@ var frontEnds = []frontEnd{
 	{name: "HTTP", pkg: "httpapi", counter: namedLimits, check: overHTTP, lease: leaseOverHTTP},
 	{name: "HTTP batch", pkg: "httpapi", counter: namedLimits, check: inHTTPBatch},
 	{name: "gateway", pkg: "httpapi", counter: namedLimits, check: asGateway,
-		lacks: []bucket.Op{bucket.OpPeek, bucket.OpRefund, bucket.OpCharge, bucket.OpReset, bucket.OpUnlock}},
+		lacks: []bucket.Op{bucket.OpPeek, bucket.OpRefund, bucket.OpCharge, bucket.OpReset, bucket.OpUnlock, bucket.OpPause}},
 	{name: "gRPC", pkg: "grpcapi", counter: namedLimits, check: overGRPC, lease: leaseOverGRPC},
 	{name: "gRPC batch", pkg: "grpcapi", counter: namedLimits, check: inGRPCBatch},
 	{name: "gRPC stream", pkg: "grpcapi", counter: namedLimits, check: inGRPCStream},
-	{name: "RESP", pkg: "resp", counter: namedLimits, namesKeys: true, check: overRESP, lease: leaseOverRESP, lacks: []bucket.Op{bucket.OpCharge}},
-	{name: "CL.THROTTLE", pkg: "resp", counter: throttles, namesKeys: true, check: throttle, lacks: []bucket.Op{bucket.OpCharge, bucket.OpUnlock}},
-	{name: "Envoy", pkg: "envoy", counter: envoyRules, namesKeys: true, check: asEnvoy, lacks: []bucket.Op{bucket.OpReset, bucket.OpUnlock}},
-	{name: "Envoy JSON", pkg: "envoy", counter: envoyRules, namesKeys: true, check: asEnvoyJSON, lacks: []bucket.Op{bucket.OpReset, bucket.OpUnlock}},
+	{name: "RESP", pkg: "resp", counter: namedLimits, namesKeys: true, check: overRESP, lease: leaseOverRESP,
+		lacks: []bucket.Op{bucket.OpCharge, bucket.OpPause}},
+	{name: "CL.THROTTLE", pkg: "resp", counter: throttles, namesKeys: true, check: throttle,
+		lacks: []bucket.Op{bucket.OpCharge, bucket.OpUnlock, bucket.OpPause}},
+	{name: "Envoy", pkg: "envoy", counter: envoyRules, namesKeys: true, check: asEnvoy,
+		lacks: []bucket.Op{bucket.OpReset, bucket.OpUnlock, bucket.OpPause}},
+	{name: "Envoy JSON", pkg: "envoy", counter: envoyRules, namesKeys: true, check: asEnvoyJSON,
+		lacks: []bucket.Op{bucket.OpReset, bucket.OpUnlock, bucket.OpPause}},
 }
 
 // A counter is a family of buckets, as an operator sees it.
@@ -102,14 +131,14 @@ func inspectKey(s *session, method, limit, key string) int64 {
 
 func overHTTP(s *session, c call) result { return resultOfJSON(s.check(c)) }
 
-func (s *session) check(c call) (a harness.Answer) {
+func (s *session) check(c call) (a answer) {
 	body, _ := json.Marshal(c) // cannot fail for this type
 	s.request("POST", "/v1/check", body, &a)
 	return a
 }
 
 func inHTTPBatch(s *session, c call) result {
-	var a struct{ Results [1]harness.Answer }
+	var a struct{ Results [1]answer }
 	body, _ := json.Marshal(map[string][]call{"checks": {c}})
 	s.request("POST", "/v1/checks", body, &a)
 	return resultOfJSON(a.Results[0])
@@ -149,7 +178,8 @@ func (s *session) authorize(c call, parameters string, body []byte) result {
 	allowed, header := s.request("POST", "/v1/authorize/"+c.Limit+strings.Join(c.Limits, ",")+parameters, body, nil)
 	burst, _ := strconv.ParseInt(header.Get("X-RateLimit-Limit"), 10, 64) // 0 if it is refused
 	reset, _ := strconv.ParseInt(header.Get("X-RateLimit-Reset"), 10, 64)
-	return result{allowed: allowed, lease: header.Get("X-RateLimit-Lease"), burst: burst, reset: reset}
+	retry, _ := strconv.ParseInt(header.Get("Retry-After"), 10, 64)
+	return result{allowed: allowed, lease: header.Get("X-RateLimit-Lease"), burst: burst, reset: reset, retry: retry}
 }
 
 func leaseOverHTTP(s *session, op bucket.Op, lease string) bool {
@@ -160,7 +190,7 @@ func leaseOverHTTP(s *session, op bucket.Op, lease string) bool {
 func batchOf(c call) *tokenringv1.CheckBatchRequest {
 	m := &tokenringv1.CheckRequest{
 		Limit: c.Limit, Limits: c.Limits, Keys: c.Keys, Cost: c.Cost, Costs: c.Costs, Charge: c.Charge, Plan: c.Plan,
-		Window: c.Window, MaxWaitMs: c.MaxWaitMS, DryRun: c.DryRun,
+		Window: c.Window, MaxWaitMs: c.MaxWaitMS, DryRun: c.DryRun, PauseMs: c.PauseMS,
 	}
 	if c.AnchorDay != 0 {
 		m.AnchorDay = new(int64(c.AnchorDay))
@@ -225,8 +255,9 @@ func overRESP(s *session, c call) (r result) {
 	}
 	reply := s.command("TOKENRING.CHECK %s %s %d%s MAX_WAIT_MS %d WITHLOCKED", c.Limit, cmp.Or(c.Key, s.addr), *c.Cost, options, c.MaxWaitMS)
 	var denied bool
-	_, err := fmt.Sscanf(reply, "[%t %d %d %d %d %d %t]", &denied, &r.burst, new(int64), new(int64), &r.reset, &r.waitMS, &r.locked)
+	_, err := fmt.Sscanf(reply, "[%t %d %d %d %d %d %t]", &denied, &r.burst, new(int64), &r.retry, &r.reset, &r.waitMS, &r.locked)
 	r.allowed = err == nil && !denied
+	r.retry = max(r.retry, 0)
 	return r
 }
 

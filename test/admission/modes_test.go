@@ -16,8 +16,9 @@ var lockingKinds = []string{"locking-rate", "locking-quota", "locking-window"}
 
 // A state is what a peek shows of a bucket.
 type state struct {
-	used   int64 // beyond size with reservations; a locked key shows size
+	used   int64 // beyond size with reservations; a locked or paused key shows size
 	locked bool
+	paused bool
 }
 
 var unused, exhausted, lockedOut = state{}, state{used: size}, state{used: size, locked: true}
@@ -28,7 +29,7 @@ type target struct {
 	call
 }
 
-func (b target) check(cost int64) (a harness.Answer) {
+func (b target) check(cost int64) (a answer) {
 	b.Cost = &cost
 	if a = b.operator.check(b.call); a.Error != nil || a.Degraded {
 		b.operator.t.Fatalf("%+v: %+v, %+v", b.call, a, a.Error)
@@ -38,10 +39,11 @@ func (b target) check(cost int64) (a harness.Answer) {
 
 func (b target) state() state {
 	a := b.check(0)
-	if b.Limit == "paced" { // remaining does not show a debt
-		return state{(a.ResetAfterMS + hourMS/2) / hourMS, a.Locked}
+	s := state{size - a.Remaining, a.Locked, a.PausedForMS > 0}
+	if slices.Contains([]string{"paced", "lead", "co-rate", "co-trial"}, b.Limit) { // remaining does not show a debt
+		s.used = hours(a.ResetAfterMS)
 	}
-	return state{size - a.Remaining, a.Locked}
+	return s
 }
 
 // set resets the bucket and then brings it into a state.
@@ -52,7 +54,7 @@ func (b target) set(s state) {
 		inspectKey(b.operator, "DELETE", b.Limit, b.Key)
 	}
 	switch {
-	case b.Limit == "slots":
+	case b.Limit == "slots", b.Limit == "co-slots":
 		for range s.used {
 			b.check(1)
 		}
@@ -61,6 +63,10 @@ func (b target) set(s state) {
 	}
 	if s.locked {
 		b.check(1)
+	}
+	if s.paused {
+		b.call = b.pausing(hourMS)
+		b.check(0)
 	}
 }
 
@@ -77,7 +83,7 @@ type outcome struct {
 }
 
 func (r result) outcome(after state) outcome {
-	o := outcome{refused, (r.waitMS + hourMS/2) / hourMS, r.locked, after}
+	o := outcome{refused, hours(r.waitMS), r.locked, after}
 	if r.allowed {
 		o.verdict = allowed
 	} else if r.burst != 0 {

@@ -21,7 +21,7 @@ const victim = "192.0.2.1"
 func TestUntrustedSequences(t *testing.T) {
 	long.Only(t)
 	first, count := testseed.Get(t), uint64(25)
-	inBothModes(t, true, func(t *testing.T, nodes []*harness.Node) {
+	inBothModes(t, true, func(t *testing.T, nodes []*harness.Node, _ bool) {
 		operator, counters := connect(t, withKey, nodes[0]), []counter{namedLimits, envoyRules, throttles}
 		for _, c := range counters {
 			for _, kind := range c.kinds {

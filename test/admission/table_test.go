@@ -18,11 +18,12 @@ import (
 // An operation says how a client requests it, and what the manual promises. It repeats the table of package bucket
 // on purpose.
 type operation struct {
-	cost   int64
-	charge bool
-	kinds  []string // that accept it
-	needs  bucket.Permission
-	left   int64 // afterwards, from 18
+	cost    int64
+	charge  bool
+	pauseMS *int64
+	kinds   []string // that accept it
+	needs   bucket.Permission
+	left    int64 // afterwards, from 18
 }
 
 // Clients send the same request for take and acquire.
@@ -34,6 +35,7 @@ var operations = map[bucket.Op]operation{
 	bucket.OpRefund:  {cost: -1, kinds: []string{"rate", "quota", "window"}, needs: bucket.TrustedCaller, left: 19},
 	bucket.OpReset:   {cost: bucket.Reset, kinds: kinds, needs: bucket.TrustedCaller, left: 20},
 	bucket.OpUnlock:  {cost: bucket.Unlock, kinds: kinds, needs: bucket.TrustedCaller, left: 18},
+	bucket.OpPause:   {pauseMS: new(hourMS), kinds: []string{"rate", "quota", "window"}, needs: bucket.TrustedCaller, left: 0},
 	bucket.OpRenew:   {kinds: []string{"slots"}, needs: bucket.LeaseHolder, left: 18},
 	bucket.OpRelease: {kinds: []string{"slots"}, needs: bucket.LeaseHolder, left: 19},
 }
@@ -45,6 +47,7 @@ type cell struct {
 	front     frontEnd
 	caller    caller
 	anonymous bool
+	inRedis   bool
 }
 
 // exists reports whether the front end can express the request.
@@ -65,7 +68,7 @@ func (c cell) admitted() bool {
 
 func (c cell) applies() bool {
 	switch o := operations[c.op]; {
-	case !slices.Contains(o.kinds, c.kind):
+	case !slices.Contains(o.kinds, c.kind), c.op == bucket.OpPause && c.inRedis:
 		return false
 	case o.needs == bucket.LeaseHolder:
 		return true
@@ -87,7 +90,7 @@ func (c cell) run(t *testing.T, operator, s *session) {
 	if o.needs == bucket.LeaseHolder {
 		applied = c.front.lease(s, c.op, lease)
 	} else {
-		applied = c.front.check(s, call{Limit: c.kind, Cost: &o.cost, Charge: o.charge}).allowed
+		applied = c.front.check(s, call{Limit: c.kind, Cost: &o.cost, Charge: o.charge, PauseMS: o.pauseMS}).allowed
 	}
 	if c.applies() {
 		want = o.left
@@ -102,14 +105,14 @@ func TestOperations(t *testing.T) {
 	long.Only(t)
 	requireRows(t)
 	for _, anonymous := range []bool{true, false} {
-		inBothModes(t, anonymous, func(t *testing.T, nodes []*harness.Node) {
+		inBothModes(t, anonymous, func(t *testing.T, nodes []*harness.Node, inRedis bool) {
 			operator, cells := connect(t, withKey, nodes[0]), 0
 			for _, who := range []caller{untrusted, trusted, withKey, withCheck, unidentified} {
 				sessions := connectAll(t, who, nodes)
 				for _, front := range frontEnds {
 					for _, kind := range front.counter.kinds {
 						for _, op := range bucket.Ops() {
-							if c := (cell{op, kind, front, who, anonymous}); c.exists() {
+							if c := (cell{op, kind, front, who, anonymous, inRedis}); c.exists() {
 								cells++
 								c.run(t, operator, sessions[cells%len(sessions)])
 							}
@@ -122,6 +125,7 @@ func TestOperations(t *testing.T) {
 			t.Run("modes", func(t *testing.T) { testModes(t, anonymous, nodes) })
 			t.Run("support", func(t *testing.T) { testSupport(t, anonymous, nodes) })
 			t.Run("escapes", func(t *testing.T) { testEscapes(t, nodes) })
+			t.Run("vendors", func(t *testing.T) { testVendors(t, cell{anonymous: anonymous, inRedis: inRedis}, nodes) })
 		})
 	}
 }
@@ -154,7 +158,7 @@ func requireRows(t *testing.T) {
 
 func TestTwentyOfAHundred(t *testing.T) {
 	long.Only(t)
-	inBothModes(t, true, func(t *testing.T, nodes []*harness.Node) {
+	inBothModes(t, true, func(t *testing.T, nodes []*harness.Node, _ bool) {
 		for i, front := range frontEnds {
 			sessions := connectAll(t, caller{addr: fmt.Sprint("127.0.1.", i+1), token: keyToken}, nodes)
 			for _, kind := range front.counter.kinds {
