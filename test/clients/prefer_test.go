@@ -26,6 +26,7 @@ func TestPreferDetails(t *testing.T) {
 		{"limit=paced", "respond-async", `"node":"node-1"}`},
 		{"limit=paced", "wait=1, Details", `"repeatable":true,"fill_time_ms":100}`},
 		{"limit=twenty", "details", `"repeatable":true}`},
+		{"limits=paced,twenty", "details", `,"fill_times_ms":[100,0]}`},
 		{"limits=twenty,quota", "details", `],"repeatable":false}`},
 		{"limits=one,brief", "details", `],"repeatable":true,"hold_ms":4000}`},
 	} {

@@ -118,14 +118,18 @@ func waitsInAnOutage(t *testing.T, c client, n *harness.Node) {
 	b := startBalancer(t, n)
 	c = b.connect(c.driver, "allow", 1)
 	for _, key := range []string{"outage by requests", "outage by tokens"} {
-		c.call("wait", check{Limit: "requests", Key: key})
-		c.call("wait", check{Limit: "tokens", Key: key})
+		c.call("wait", joint(key, 1))
 	}
 	b.down.Store(true)
 	degraded := c.waitTogether(t, 5, joint("outage by requests", 1), time.Now().Add(200*time.Millisecond))
 	degraded += c.waitTogether(t, 5, joint("outage by tokens", 100), time.Now().Add(400*time.Millisecond))
 	if degraded != 10 {
 		t.Errorf("%d of 10 waits were degraded", degraded)
+	}
+	hasty := joint("outage by requests", 1)
+	hasty.MaxWaitMS = 900 // a rate that is unknown allows one call per second
+	if allowed, _ := count(t, together(3, func(int) reply { return c.call("wait", hasty) })); allowed != 3 {
+		t.Errorf("%d of 3 were allowed, expected the pace of both rates", allowed)
 	}
 	if r := c.call("wait", joint("outage by tokens", 101)); r.Failure != "limited" || r.Limit != "tokens" || r.RetryAfterMS != -1 {
 		t.Errorf("a cost above the burst: %+v", r)

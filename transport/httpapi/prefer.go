@@ -55,7 +55,26 @@ func appendDetails(b []byte, res *request.Response) []byte {
 	if res.Kind == node.Rate && res.FillTime > 0 {
 		b = strconv.AppendInt(append(b, `,"fill_time_ms":`...), request.InUnits(res.FillTime, time.Millisecond), 10)
 	}
-	return append(b, '}')
+	return append(appendFillTimes(b, results), '}')
+}
+
+// appendFillTimes adds the fill time of each limit to the response for several rates, or 0 for one that does not refill. A
+// client that waits for them paces itself by all of them in an outage.
+func appendFillTimes(b []byte, results []node.Answer) []byte {
+	if len(results) < 2 {
+		return b
+	}
+	for i := range results {
+		if results[i].Kind != node.Rate {
+			return b
+		}
+	}
+	b = append(b, `,"fill_times_ms":[`...)
+	for i := range results {
+		b = strconv.AppendInt(b, request.InUnits(max(results[i].FillTime, 0), time.Millisecond), 10)
+		b = append(b, ',')
+	}
+	return append(b[:len(b)-1], ']') // in place of the last comma
 }
 
 var headerHint = []byte("X-RateLimit-Hint")

@@ -1281,6 +1281,10 @@ components:
         repeatable: {type: boolean, description: "With `Prefer: details`: whether such a take may be sent again after a lost response."}
         hold_ms: {type: integer, format: int64, description: "With `Prefer: details` and a lease: milliseconds after which it expires unless it is renewed."}
         fill_time_ms: {type: integer, format: int64, description: "With `Prefer: details` and a rate that refills: milliseconds in which an empty bucket fills."}
+        fill_times_ms:
+          type: array
+          items: {type: integer, format: int64}
+          description: "With `Prefer: details` and several limits that are all rates: `fill_time_ms` of each, or 0 if it does not refill."
     Batch:
       type: object
       additionalProperties: false
