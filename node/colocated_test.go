@@ -314,6 +314,9 @@ func TestWaitsThatAreRefused(t *testing.T) {
 		refused(t, n, "not colocated", jointly("k", 1, "tokens", "apart"))
 		refused(t, n, "not colocated", jointly("k", 1, "tokens", "tokens"))
 		refused(t, n, "not colocated", []Check{{Limit: "tokens", Key: "k", Cost: 1, Joint: true}, {Limit: "requests", Key: "j", Cost: 1}})
+		if a := n.all(c.Context(), append(jointly("k", 1, "tokens", "apart")[:1], waitingFor(jointly("k", 1, "apart"))...)); a[0].Err == nil {
+			t.Errorf("only the last limit offers to wait: %+v, want an error", a[0])
+		}
 		refused(t, n, `"quota" has no reservations`, jointly("k", 1, "tokens", "quota"))
 		c.wantUsed("k", 0, "tokens", "apart", "quota")
 		n.SetProtocol(protocol.Colocation - 1)

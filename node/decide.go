@@ -582,7 +582,7 @@ func (b *batch) adjustVerdicts() {
 			a.LockedFor, a.Paused = 0, false
 		case r.Shadow:
 			a.Wait = 0
-			if a.Paused && !c.Recall { // a client would enforce the pause during an outage
+			if a.Paused { // a client would enforce the pause during an outage
 				a.LockedFor, a.Paused = 0, false
 			}
 		}

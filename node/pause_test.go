@@ -28,7 +28,9 @@ func (c *trio) wantPaused(want time.Duration, names ...string) {
 func TestManyReportsCauseOnePause(t *testing.T) {
 	withColocation(t, func(c *trio) {
 		var began lockEvents
-		c.nodes["self"].config.Observer = &began
+		for _, n := range c.nodes {
+			n.config.Observer = &began
+		}
 		for range 40 {
 			time.Sleep(time.Millisecond)
 			if a := c.check(pauseOf(time.Hour, "tokens")...); !a.Allowed || !a.Paused || a.LockedFor != 10*time.Minute {

@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"bytes"
-	"cmp"
 	"net/url"
 	"strconv"
 	"strings"
@@ -39,16 +38,13 @@ func (s *Server) readAuthorization(x *exchange) (a authorization, err error) {
 	if hasParameters {
 		err = a.readPathParameters(parameters)
 	}
-	if err == nil {
-		err = s.validateJointWait(a.Limits, a.MaxWaitMS)
-	}
 	if err != nil || appended || len(x.query) == 0 {
 		return a, err
 	}
 	query, _ := url.ParseQuery(string(x.query)) // after an error, query has the parameters that could be read
 	if a.MaxWaitMS == nil && query.Has(maxWaitName) && !sentByClient(x.sent, maxWaitName) {
 		// An error status makes some gateways fail open, and the client may still be the author.
-		if err := s.readQueryWait(&a, query.Get(maxWaitName)); err != nil {
+		if err := a.readQueryWait(query.Get(maxWaitName)); err != nil {
 			s.complain("a gateway sent a max_wait_ms that is ignored, so its request did not wait", "error", err)
 		}
 	}
@@ -78,7 +74,7 @@ func (a *authorization) readPathParameters(parameters string) (err error) {
 }
 
 // readQueryWait sets a.MaxWaitMS, unless that would make the request invalid.
-func (s *Server) readQueryWait(a *authorization, value string) error {
+func (a *authorization) readQueryWait(value string) error {
 	r := request.Request{Limits: a.Limits, MaxWaitMS: new(int64)}
 	if err := parseNumber([]byte(maxWaitName), value, r.MaxWaitMS); err != nil {
 		return err
@@ -86,39 +82,8 @@ func (s *Server) readQueryWait(a *authorization, value string) error {
 	if _, err := r.Append(nil, admission.InProcess); err != nil {
 		return err
 	}
-	if err := s.validateJointWait(a.Limits, r.MaxWaitMS); err != nil {
-		return err
-	}
 	a.MaxWaitMS = r.MaxWaitMS
 	return nil
-}
-
-// A colocator is a Limiter whose limits can be colocated: see node.Node.ColocateWith.
-type colocator interface {
-	ColocateWith(limit string) string
-}
-
-// validateJointWait returns an error if a request would wait for limits that are not colocated. It looks only at the
-// limits, and not at the keys: a client can influence those, and could make its gateway fail open with an error.
-func (s *Server) validateJointWait(names []string, maxWaitMS *int64) error {
-	if maxWaitMS == nil || *maxWaitMS <= 0 {
-		return nil
-	}
-	for _, name := range names[1:] {
-		if s.placementOf(name) != s.placementOf(names[0]) {
-			return request.Invalid("max_wait_ms: %s and %s are not colocated, so waiting for the slower would bunch up the other: "+
-				"expected one limit, or rates with colocate_with", request.Quote(names[0]), request.Quote(name))
-		}
-	}
-	return nil
-}
-
-// placementOf returns a name that colocated limits have in common.
-func (s *Server) placementOf(limit string) string {
-	if s.colocator == nil {
-		return limit
-	}
-	return cmp.Or(s.colocator.ColocateWith(limit), limit)
 }
 
 // sentByClient reports whether the URI of the gateway's client has a query parameter. forward_auth reports that URI in a

@@ -62,9 +62,7 @@ func TestBadPathParameters(t *testing.T) {
 		"api;dry_run=false;dry_run=true": `path parameter "dry_run"` + unknown,
 		"api;max_wait_ms=2s":             `max_wait_ms: "2s" is not a whole number: expected one such as 1 or 20`,
 		"api;max_wait_ms=-1":             "max_wait_ms: -1 is negative: expected milliseconds, or 0 for no wait",
-		"a,b;max_wait_ms=1": `max_wait_ms: "a" and "b" are not colocated, so waiting for the slower would bunch up the other: ` +
-			"expected one limit, or rates with colocate_with",
-		"api;pause_ms=1000": `path parameter "pause_ms"` + unknown,
+		"api;pause_ms=1000":              `path parameter "pause_ms"` + unknown,
 	} {
 		conn.send(get("/v1/authorize/" + target))
 		conn.receive("GET").wantError(t, target, 400, "invalid_argument", message)

@@ -75,6 +75,7 @@ func TestSeveralLimitsThatDoNotSleep(t *testing.T) {
 		owners         node.Holders
 	}{
 		{target: "tokens,apart" + patient, logged: "are not colocated", owners: self},
+		{target: "tokens,apart;max_wait_ms=5000", logged: "are not colocated", owners: self},
 		{target: "tokens,daily;max_wait_ms=5000", logged: "has no reservations", owners: self},
 		{target: "tokens,per-key;max_wait_ms=5000", logged: "expected one key", headers: []string{"X-Api-Key: a"}, owners: self},
 		{target: "tokens,per-key;max_wait_ms=5000", headers: []string{"X-Api-Key: a", "X-Api-Key: b"}, owners: self},

@@ -108,20 +108,19 @@ func (c Config) withDefaults() Config {
 
 // Server answers checks over HTTP.
 type Server struct {
-	gate      *admission.Gate
-	routes    []route
-	tracer    *tracing.Tracer // nil if tracing is off
-	identity  *identity.Resolver
-	notReady  func() string
-	warning   func() string
-	envoy     Envoy
-	refunder  refunder         // may be nil
-	colocator colocator        // may be nil
-	bodies    *fairqueue.Queue // where large bodies wait to be read
-	reserves  func(limit string) bool
-	defined   func(limit string) bool // may be nil
-	sleepers  *sleepers
-	log       *slog.Logger
+	gate     *admission.Gate
+	routes   []route
+	tracer   *tracing.Tracer // nil if tracing is off
+	identity *identity.Resolver
+	notReady func() string
+	warning  func() string
+	envoy    Envoy
+	refunder refunder         // may be nil
+	bodies   *fairqueue.Queue // where large bodies wait to be read
+	reserves func(limit string) bool
+	defined  func(limit string) bool // may be nil
+	sleepers *sleepers
+	log      *slog.Logger
 
 	tls        *tls.Config
 	complained atomic.Int64 // when complain logged last, in Unix seconds
@@ -160,7 +159,6 @@ func New(c Config) *Server {
 		tls:      c.TLS,
 	}
 	s.refunder, _ = c.Limiter.(refunder)
-	s.colocator, _ = c.Limiter.(colocator)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.exchanges.New = func() any { return new(exchange) }
 	s.http = fasthttp.Server{
