@@ -62,8 +62,10 @@ func build(name string, flag func(dir string) (string, error)) (string, error) {
 
 // compile builds the program from a source tree.
 func compile(source, path string, flags ...string) error {
-	args := []string{"build", "-o", path, "-ldflags=-s -w", "-tags=grpcnotrace,nethttpomithttp2",
-		"-gcflags=github.com/hashicorp/...=-l", "-gcflags=github.com/miekg/...=-l"} // as in the Makefile
+	args := []string{"build", "-o", path, "-ldflags=-s -w", "-tags=grpcnotrace,nethttpomithttp2"} // as in the Makefile
+	for _, packages := range []string{"hashicorp/...", "miekg/...", "tokenring/tokenring/cmd/...", "tokenring/tokenring/transport/admin"} {
+		args = append(args, "-gcflags=github.com/"+packages+"=-l")
+	}
 	build := exec.Command("go", append(append(args, flags...), "./cmd/tokenring")...)
 	build.Dir, build.Env = source, append(os.Environ(), "CGO_ENABLED=0") // as in a release, which runs without a C library
 	if out, err := build.CombinedOutput(); err != nil {

@@ -1,13 +1,13 @@
 package events
 
 import (
-	"cmp"
 	"encoding/base64"
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
 	"maps"
 	"slices"
+	"sort"
 )
 
 // A cursor says which events a consumer has read. Any node can continue from it.
@@ -32,7 +32,9 @@ var errCursor = errors.New("cursor: it is damaged or not from this route: expect
 
 // forget drops the runs that were last heard of before an hour.
 func (c *cursor) forget(hour int64) {
-	for i, boot := range slices.SortedFunc(maps.Keys(c.runs), func(a, b uint64) int { return cmp.Compare(c.runs[b].hour, c.runs[a].hour) }) {
+	boots := slices.Collect(maps.Keys(c.runs))
+	sort.Slice(boots, func(i, j int) bool { return c.runs[boots[i]].hour > c.runs[boots[j]].hour })
+	for i, boot := range boots {
 		if i >= mostPositions || c.runs[boot].hour < hour {
 			delete(c.runs, boot)
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sort"
 	"time"
 )
 
@@ -67,17 +68,18 @@ func (l *Log) read(q request) reply {
 	}
 	most := min(max(q.Most, 1), MaxPage)
 	var all []found
+	inOrder := func(i, j int) bool { return order(all[i], all[j]) < 0 }
 	l.scan(&q, after, now, func(f found) {
 		// Sorting all records would keep denials waiting for the lock.
 		if len(all) <= most || order(f, all[most]) < 0 {
 			all = append(all, f)
 			if len(all) == most+1 || len(all) == 4*most {
-				slices.SortFunc(all, order)
+				sort.Slice(all, inOrder)
 				all = all[:most+1]
 			}
 		}
 	})
-	slices.SortFunc(all, order)
+	sort.Slice(all, inOrder)
 	r := reply{Retention: l.config.Retention.Milliseconds(), Begins: l.begins, More: len(all) > most, Gaps: l.gaps(&q, after, now)}
 	for _, f := range all[:min(len(all), most)] {
 		f.sealed = f.sealed || !q.Newest

@@ -1,8 +1,8 @@
 package traffic
 
 import (
-	"cmp"
 	"slices"
+	"sort"
 )
 
 // This file puts the checks of one key in order. A span has only the times of its first and last check, and the refund of a take is in
@@ -55,7 +55,7 @@ func (l *timeline) load(spans []span, slot int64) {
 	for i := range spans {
 		l.cut(&spans[i])
 	}
-	slices.SortFunc(l.pieces, func(a, b piece) int { return cmp.Compare(a.at, b.at) })
+	sort.Slice(l.pieces, func(i, j int) bool { return l.pieces[i].at < l.pieces[j].at })
 }
 
 // cut spreads the checks of a span evenly between its first and its last one. Refunds get the earliest time that they may have had.

@@ -6,6 +6,7 @@ import (
 	"iter"
 	"math"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/tokenring/tokenring/transport/internal/survey"
@@ -115,7 +116,10 @@ func (s *sample) merge(slots []wireSlot, from int64) {
 			s.add(w, from)
 		}
 	}
-	slices.SortFunc(s.spans, func(a, b span) int { return cmp.Or(cmp.Compare(a.id, b.id), cmp.Compare(a.level, b.level)) })
+	sort.Slice(s.spans, func(i, j int) bool {
+		a, b := &s.spans[i], &s.spans[j]
+		return cmp.Or(cmp.Compare(a.id, b.id), cmp.Compare(a.level, b.level)) < 0
+	})
 }
 
 // add takes the checks of a slot from a time on. Within a cell, it takes them to be spread evenly.
