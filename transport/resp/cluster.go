@@ -10,29 +10,64 @@ const clusterUsage = "SLOTS | SHARDS | NODES | MYID | INFO | KEYSLOT key"
 
 // cluster answers what Redis Cluster clients ask before they send anything else.
 func cluster(c *conn, cmd command) error {
-	switch keyword(cmd[1]) {
-	case "SLOTS":
-		c.slotMap().writeSlots(c.reply())
+	switch subcommand := keyword(cmd[1]); subcommand {
+	case "SLOTS", "SHARDS", "NODES":
+		c.sayEncoded(c.encodedMap(subcommand))
 		return nil
-	case "SHARDS":
-		return c.say(c.slotMap().describeShards())
-	case "NODES":
-		return c.say(c.slotMap().describeNodes())
 	case "MYID":
-		m, _ := c.reachableShards()
+		m, _ := c.server.shardsOf(c.reachableNodes())
 		return c.say(m.self.redisID())
 	case "KEYSLOT":
 		if len(cmd) == 3 {
 			return c.say(ring.Slot(string(cmd[2])))
 		}
 	case "INFO":
-		m, _ := c.reachableShards()
+		m, _ := c.server.shardsOf(c.reachableNodes())
 		return c.say(verbatim(fmt.Sprintf("cluster_state:ok\r\ncluster_slots_assigned:%d\r\ncluster_slots_ok:%[1]d\r\n"+
 			"cluster_slots_pfail:0\r\ncluster_slots_fail:0\r\ncluster_known_nodes:%d\r\ncluster_size:%[2]d\r\n"+
 			"cluster_current_epoch:1\r\ncluster_my_epoch:1\r\n"+ // as in NODES
 			"cluster_stats_messages_sent:0\r\ncluster_stats_messages_received:0\r\n", ring.Slots, len(m.shards))))
 	}
 	return unknownSubcommand(cmd, clusterUsage)
+}
+
+// encodedMap returns this client's reply to CLUSTER SLOTS, SHARDS or NODES, which must not be modified. It names the owners
+// if keys are placed by slot. That takes thousands of ranges, so a client that may not send keys does not get them.
+func (c *conn) encodedMap(subcommand string) []byte {
+	s := c.server
+	r := mapRequest{subcommand, c.out.resp3, c.reachableNodes()}
+	if s.config.Owners == nil || c.admitKeys() != nil {
+		return s.encodeMap(r, nil)
+	}
+	owners := s.config.Owners()
+	return s.maps.get(r, owners, func() []byte { return s.encodeMap(r, owners) })
+}
+
+func (s *Server) encodeMap(r mapRequest, owners []string) []byte {
+	m := s.slotMap(r.nodes, owners)
+	out := reply{resp3: r.resp3}
+	switch r.subcommand {
+	case "SLOTS":
+		m.writeSlots(&out)
+	case "SHARDS":
+		out.value(m.describeShards())
+	case "NODES":
+		out.value(m.describeNodes())
+	}
+	return out.bytes
+}
+
+// sayEncoded writes a reply that is already encoded. A large one would be sent at once anyway, so it is not copied.
+func (c *conn) sayEncoded(encoded []byte) {
+	out := c.reply()
+	if len(encoded) <= maxUnsent {
+		out.bytes = append(out.bytes, encoded...)
+		return
+	}
+	c.send()
+	if !c.ended {
+		c.write(encoded)
+	}
 }
 
 // writeSlots repeats a node's address for each of thousands of ranges, so it encodes each address only once.

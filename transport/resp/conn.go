@@ -185,20 +185,25 @@ func (c *conn) wakeAt(t time.Time) error {
 	return c.server.serving.Err()
 }
 
-// send writes all answers to the client. It moves the deadline at most once a second, so a write may end a second early.
+// send writes all answers to the client.
 func (c *conn) send() {
 	if len(c.out.bytes) == 0 {
 		return
 	}
+	c.write(c.out.bytes)
+	c.out.bytes = c.out.bytes[:0]
+	if cap(c.out.bytes) > 2*maxUnsent {
+		c.out.bytes = nil
+	}
+}
+
+// write ends the connection if it fails. It moves the deadline at most once a second, so it may give up a second early.
+func (c *conn) write(b []byte) {
 	if by := time.Now().Add(writeTimeout); by.Sub(c.writeBy) > time.Second {
 		c.writeBy = by
 		_ = c.net.SetWriteDeadline(by) // fails only if the connection is closed, and then so does Write
 	}
-	if _, err := c.net.Write(c.out.bytes); err != nil {
+	if _, err := c.net.Write(b); err != nil {
 		c.ended = true
-	}
-	c.out.bytes = c.out.bytes[:0]
-	if cap(c.out.bytes) > 2*maxUnsent {
-		c.out.bytes = nil
 	}
 }

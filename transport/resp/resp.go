@@ -63,6 +63,7 @@ type Server struct {
 	serving context.Context // ends when Close begins
 	stop    context.CancelFunc
 	running sync.WaitGroup
+	maps    mapCache
 }
 
 // New returns a server. Start makes it listen.

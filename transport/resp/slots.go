@@ -47,20 +47,16 @@ type slotMap struct {
 	ranges []slotRange // by slot
 }
 
-// slotMap returns the map for this client. It names the owners if keys are placed by slot, and otherwise only spreads the
-// load. The map of owners has thousands of ranges, so a client that may not send keys does not get it.
-func (c *conn) slotMap() slotMap {
-	m, byNode := c.reachableShards()
-	var owners []string
-	if config := &c.server.config; config.Owners != nil && c.admitKeys() == nil {
-		owners = config.Owners()
-	}
-	for i, s := range m.shards {
+// slotMap returns the map for a client that can reach these nodes. It names the owners, or only spreads the load if owners
+// is nil.
+func (s *Server) slotMap(nodes []Node, owners []string) slotMap {
+	m, byNode := s.shardsOf(nodes)
+	for i, byDefault := range m.shards {
 		for slot := i * ring.Slots / len(m.shards); slot < (i+1)*ring.Slots/len(m.shards); slot++ {
 			if owners == nil {
-				m.add(slot, s)
+				m.add(slot, byDefault)
 			} else {
-				m.add(slot, cmp.Or(byNode[owners[ring.OfSlot(slot)]], s))
+				m.add(slot, cmp.Or(byNode[owners[ring.OfSlot(slot)]], byDefault))
 			}
 		}
 	}
@@ -78,13 +74,13 @@ func (m *slotMap) add(slot int, s *shard) {
 	}
 }
 
-// reachableShards returns a map without ranges, and its shards by node id.
-func (c *conn) reachableShards() (m slotMap, byNode map[string]*shard) {
+// shardsOf returns a map without ranges, and its shards by node id. The first of the nodes is this one.
+func (s *Server) shardsOf(nodes []Node) (m slotMap, byNode map[string]*shard) {
 	byNode = map[string]*shard{}
 	byID := map[string]*shard{}
-	for _, n := range c.reachableNodes() {
+	for _, n := range nodes {
 		id := n.ID
-		if c.server.config.Advertise != "" { // the nodes behind a load balancer are one shard
+		if s.config.Advertise != "" { // the nodes behind a load balancer are one shard
 			n.ID = net.JoinHostPort(n.Host, strconv.Itoa(n.Port))
 		}
 		if byID[n.ID] == nil {
