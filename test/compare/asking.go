@@ -15,6 +15,8 @@ const (
 	// bucket each time that it denies.
 	released    = "tokenring-7878725"
 	lastRelease = "tokenring-72a1f5d"
+	// fastest has had the best ratios to other limiters for Envoy's calls and for batches.
+	fastest = "tokenring-56d3547"
 )
 
 // asking compares nodes that ask each other with those of the first release. F15 is a client that goes on after it

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // A process is one server under test.
@@ -61,23 +63,16 @@ func (p *process) kill() {
 	_ = p.log.Close()
 }
 
-// ticks is how many of its CPU clock Linux counts in a second.
-const ticks = 100
-
-// cpu is what the process has used of all cores so far.
+// cpu is what the process has used of all cores so far, or 0 if it has ended. It reads the process's CPU clock, since /proc
+// counts in steps of 10 ms, which are several percent of a round at a low rate.
 func (p *process) cpu() time.Duration {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.cmd.Process.Pid))
-	if err != nil {
+	const schedulerTime = 2
+	clock := int32(^p.cmd.Process.Pid<<3 | schedulerTime) // as clock_getcpuclockid(3) builds it
+	var used unix.Timespec
+	if unix.ClockGettime(clock, &used) != nil {
 		return 0
 	}
-	// The name, in brackets, may hold anything.
-	fields := strings.Fields(string(b[strings.LastIndexByte(string(b), ')')+1:]))
-	if len(fields) < 13 {
-		return 0
-	}
-	user, _ := strconv.Atoi(fields[11])
-	system, _ := strconv.Atoi(fields[12])
-	return time.Duration(user+system) * time.Second / ticks
+	return time.Duration(used.Nano())
 }
 
 // segmentsSent returns how many TCP segments with data the network namespace has sent, or 0 if Linux does not say.

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"path/filepath"
 
+	"google.golang.org/grpc"
+
 	"github.com/tokenring/tokenring/transport/loadgen"
 )
 
@@ -40,19 +42,35 @@ func (r *run) besideLastRelease(ctx context.Context) error {
 		{"3 nodes", 3, []string{"--envoy-config", rules}, onThreeNodes},
 		{"Redis mode", 1, []string{"--backend", "redis", "--redis-url", r.lab.redisURL}, overHTTP},
 	} {
-		if err := r.runBoth(ctx, s); err != nil {
+		err := r.runBoth(ctx, lastRelease, s, func(name string, all samples) {
+			r.atLeast("F26", name+": rate to the last release", all.ratio(today, lastRelease, rate), 0.98)
+		})
+		if err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (r *run) runBoth(ctx context.Context, of setup) error {
+// besideFastest is F28: the workloads of F8 and F20, beside the commit that has had the best figures for them.
+func (r *run) besideFastest(ctx context.Context) error {
+	rules, err := writeRules(filepath.Join(r.lab.dir, "release"), benchDomain())
+	if err != nil {
+		return err
+	}
+	return r.runBoth(ctx, fastest, setup{"3 nodes", 3, []string{"--envoy-config", rules}, batchesAndEnvoy}, func(name string, all samples) {
+		r.note("F28", name+": rate to 56d3547", all.ratio(today, fastest, rate))
+		r.note("F28", "the same: CPU per check", all.ratio(today, fastest, cpu))
+	})
+}
+
+// runBoth measures today's program and another one, and passes the samples of each workload to report.
+func (r *run) runBoth(ctx context.Context, other string, of setup, report func(name string, all samples)) error {
 	ctx, hangUp := context.WithCancel(ctx)
 	defer hangUp()
 	var d dials
 	var contests []contest
-	for _, program := range []string{today, lastRelease} {
+	for _, program := range []string{today, other} {
 		r.lab.program = program
 		s, err := r.lab.respCluster(ctx, program, of.nodes, of.flags...)
 		r.lab.program = today
@@ -61,6 +79,11 @@ func (r *run) runBoth(ctx context.Context, of setup) error {
 		}
 		defer s.stop()
 		defer d.close()
+		if of.nodes > 1 { // rebalancing would slow down the first rounds
+			if err := awaitSettled(ctx, s.admin); err != nil {
+				return err
+			}
+		}
 		for i, w := range of.workloads(ctx, s, &d) {
 			if i == len(contests) {
 				contests = append(contests, contest{name: w.name, callers: w.callers, batch: w.batch})
@@ -76,7 +99,7 @@ func (r *run) runBoth(ctx context.Context, of setup) error {
 		if err != nil {
 			return err
 		}
-		r.atLeast("F26", of.name+", "+c.name+": rate to the last release", s.ratio(today, lastRelease, rate), 0.95)
+		report(of.name+", "+c.name, s)
 	}
 	return nil
 }
@@ -95,7 +118,7 @@ func onOneNode(ctx context.Context, s *system, d *dials) []workload {
 }
 
 func onThreeNodes(ctx context.Context, s *system, d *dials) []workload {
-	first, envoys, values, many := d.dial(s.grpc[:1]), d.dialEnvoy(s.grpc), users(envoyUsers), loadgen.KeysOf(users(keys))
+	first, envoys, many := d.dial(s.grpc[:1]), d.dialEnvoy(s.grpc), loadgen.KeysOf(users(keys))
 	if d.err != nil {
 		return nil
 	}
@@ -104,12 +127,32 @@ func onThreeNodes(ctx context.Context, s *system, d *dials) []workload {
 	all := append(overRESP(ctx, s), []workload{
 		{"gRPC unary", crowd, 1, loadgen.GRPC(first, limitName), many},
 		{"gRPC, one caller, forwarded", 1, 1, loadgen.GRPC(first[:1], limitName), forwarded},
-		{"gRPC batches of 100", 16, inBatch, loadgen.GRPC(first, limitName), many},
+		inBatches(first),
 		{"Go client", crowd, 1, loadgen.Client(d.client(s.grpc), limitName), many},
 	}...)
+	return append(all, envoyCalls(envoys)...)
+}
+
+func batchesAndEnvoy(_ context.Context, s *system, d *dials) []workload {
+	first, envoys := d.dial(s.grpc[:1]), d.dialEnvoy(s.grpc)
+	if d.err != nil {
+		return nil
+	}
+	return append(envoyCalls(envoys), envoyCall(envoys, "8 with small limits", smallKeys), inBatches(first))
+}
+
+func inBatches(conns []*grpc.ClientConn) workload {
+	return workload{"gRPC batches of 100", 16, inBatch, loadgen.GRPC(conns, limitName), loadgen.KeysOf(users(keys))}
+}
+
+func envoyCalls(conns []*lightConn) (all []workload) {
 	for _, descriptors := range []int{1, 4, 8} {
-		open := openEnvoy(envoys, values, userKeys[:descriptors]...)
-		all = append(all, workload{fmt.Sprint("Envoy, descriptors: ", descriptors), envoyCallers, 1, open, loadgen.KeysOf(values)})
+		all = append(all, envoyCall(conns, fmt.Sprint(descriptors), userKeys[:descriptors]))
 	}
 	return all
+}
+
+func envoyCall(conns []*lightConn, name string, descriptors []string) workload {
+	values := users(envoyUsers)
+	return workload{"Envoy, descriptors: " + name, envoyCallers, 1, openEnvoy(conns, values, descriptors...), loadgen.KeysOf(values)}
 }

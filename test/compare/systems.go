@@ -64,6 +64,7 @@ func (s *system) cpu() time.Duration {
 type lab struct {
 	dir      string // of logs and binaries
 	program  string // in dir, that nodes of Tokenring run
+	limits   string // the text of their limits file
 	redisURL string
 	port     int // the next one
 }
@@ -107,8 +108,8 @@ func (l *lab) cluster(ctx context.Context, name string, nodes int, flags ...stri
 // node starts one more node of a cluster, whose ports begin with the given one, and waits
 // until it is ready.
 func (l *lab) node(ctx context.Context, s *system, cluster string, first, i int, flags ...string) error {
-	limits := filepath.Join(l.dir, "limits.yaml")
-	if err := os.WriteFile(limits, []byte(limitsFile), 0o644); err != nil {
+	limits := filepath.Join(l.dir, cluster+"-limits.yaml") // nodes reload it, so each cluster has its own
+	if err := os.WriteFile(limits, []byte(l.limits), 0o644); err != nil {
 		return fmt.Errorf("write limits: %w", err)
 	}
 	at := func(port int) string { return fmt.Sprintf("127.0.0.1:%d", first+5*i+port) }
