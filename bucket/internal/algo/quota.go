@@ -64,8 +64,7 @@ func (*quotaKind) parse(text string, _ int64, _ time.Duration, burst int64) (Lim
 func (*quotaKind) format(l Limit) string { return quotaInfo.name + " " + l.period().String() }
 
 func (*quotaKind) fillTime(l Limit, c *calendar.Clock) time.Duration {
-	current := l.period().At(c.UnixNano())
-	return time.Duration(current.End - current.Begin)
+	return l.period().CurrentLength(c)
 }
 
 // deficitBounds lets a quota keep all its usage.

@@ -229,6 +229,16 @@ func dayBegins(date time.Time, loc *time.Location) int64 {
 	}
 }
 
+// CurrentLength returns how long the current period is. Every check of a quota needs that, so it reads the clock only for
+// calendar periods.
+func (p Period) CurrentLength(c *Clock) time.Duration {
+	if p.every > 0 {
+		return p.every
+	}
+	current := p.At(c.UnixNano())
+	return time.Duration(current.End - current.Begin)
+}
+
 // Length returns an upper bound for the length of one of these periods.
 func (p Period) Length() time.Duration {
 	const day = 24 * time.Hour
