@@ -65,6 +65,9 @@ type Take struct {
 	Linked bool
 	// Shadow says that a denial of this take does not stop the takes that it is linked with.
 	Shadow bool
+	// Cancel makes this a message to the node that was sent the take with this ID, and no store sees it. The node refuses
+	// that take from now on. If it has already counted it, the outcome is allowed, and has the period for a refund.
+	Cancel bool
 
 	// AnchorDay and Plan are the billing day and the plan that the caller has named. The owner needs them to choose the
 	// parameters from its own version of the limit, which may be newer. A quota stores the day.

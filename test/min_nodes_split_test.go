@@ -143,7 +143,7 @@ func (z zoneCut) run(t *testing.T, lasts time.Duration) {
 	r.assessAnswers(t)
 	r.assessQuota(t)
 	wait.For(t, harness.Slow, "owed usage to be delivered", func() bool { return sumOf(c, "tokenring_owed_operations") == 0 })
-	r.assessUsage(t, z.sends || z.receives)
+	r.assessUsage(t)
 	for _, a := range awaitDecided(t, c.Nodes()[0], harness.Keys("open", "open-", 0, openKeys, 0)) {
 		if a.Used != opened {
 			t.Errorf("%s has used %d, want the %d that nodes below the minimum allowed", a.Key, a.Used, opened)
@@ -248,42 +248,38 @@ func (r *cutRecord) assessQuota(t *testing.T) {
 	}
 }
 
-// assessUsage wants each key to have used what it was allowed. A check that the policy denied can count as well, if it
-// was in flight at the cut: it may have reached its owner, whose answer was lost. If only one direction is cut, checks
-// go on arriving until the nodes notice. The last check of a key that times out in the majority may have reached the new owner
-// too, if its claim ends just then.
-func (r *cutRecord) assessUsage(t *testing.T, oneWay bool) {
+// assessUsage wants each key to have used exactly what it was allowed. A check that the policy denied may have reached its
+// owner, whose answer was lost. It is cancelled in the background after healing, which no metric shows. The one exception is
+// a key that an owner has denied before: its checks are not cancelled, although a refund may just have freed a token.
+func (r *cutRecord) assessUsage(t *testing.T) {
 	t.Helper()
-	lastArrival := r.done
-	if oneWay {
-		lastArrival = r.done.Add(noticing)
-	}
-	allowed, inFlight := map[string]int64{}, map[string]int64{}
-	var sum, doubtful, counted int64
-	lastTimeout := map[string]time.Time{}
+	allowed, uncancelled := map[string]int64{}, map[string]int64{}
 	for _, s := range r.samples {
-		if s.answer.Degraded && s.took >= budget && !r.isStopped(s.asked) && s.at.After(lastTimeout[s.key]) {
-			lastTimeout[s.key] = s.at
+		deniedBefore := func(o sample) bool {
+			return o.key == s.key && o.asked == s.asked && o.at.Before(s.at) && !o.answer.Allowed && !o.answer.Degraded
 		}
-	}
-	for _, s := range r.samples {
 		switch {
 		case s.answer.Allowed:
 			allowed[s.key]++
-			sum++
-		case s.answer.Degraded && (s.overlaps(r.begin, lastArrival) || r.nearStall(s) || s.at.Equal(lastTimeout[s.key])):
-			inFlight[s.key]++
-			doubtful++
+		case s.answer.Degraded && s.at.After(r.back) && s.took >= budget && slices.ContainsFunc(r.samples, deniedBefore):
+			uncancelled[s.key]++
 		}
+	}
+	isRight := func(a harness.Answer) bool {
+		return a.Used >= allowed[a.Key] && a.Used <= allowed[a.Key]+uncancelled[a.Key]
 	}
 	looks := slices.Concat(harness.Keys("scarce", "scarce-", 0, scarceKeys, 0), harness.Keys("ample", "ample-", scarceKeys, ampleKeys, 0))
-	for _, a := range awaitDecided(t, r.c.Nodes()[0], looks) {
-		extra := a.Used - allowed[a.Key]
-		if counted += extra; extra < 0 || extra > inFlight[a.Key] {
-			degraded := slices.DeleteFunc(slices.Clone(r.samples), func(s sample) bool { return !s.answer.Degraded || s.took < budget/10 })
-			t.Errorf("%s has used %d, want the %d that were allowed, and at most %d denied checks in flight. Those that waited:\n%s",
-				a.Key, a.Used, allowed[a.Key], inFlight[a.Key], checksOf(a.Key, degraded, []fall{{victim: "the zone", at: r.begin, done: r.done}}))
-		}
+	var wrong []harness.Answer
+	err := wait.Until(harness.Slow, func() bool {
+		wrong = slices.DeleteFunc(awaitDecided(t, r.c.Nodes()[0], looks), isRight)
+		return len(wrong) == 0
+	})
+	if err == nil {
+		return
 	}
-	t.Logf("%d allowed, %d used after healing: %d of %d denied checks in flight were counted", sum, sum+counted, counted, doubtful)
+	degraded := slices.DeleteFunc(slices.Clone(r.samples), func(s sample) bool { return !s.answer.Degraded || s.took < budget/10 })
+	for _, a := range wrong {
+		t.Errorf("%s has used %d, want the %d that were allowed. The denied checks that waited:\n%s",
+			a.Key, a.Used, allowed[a.Key], checksOf(a.Key, degraded, []fall{{victim: "the zone", at: r.begin, done: r.done}}))
+	}
 }

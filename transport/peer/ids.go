@@ -8,6 +8,7 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/node/protocol"
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 	"github.com/tokenring/tokenring/ring"
 )
@@ -99,15 +100,25 @@ func readIDs(w *peerv1.Checks, into []question) error {
 	return nil
 }
 
-// takeAtOlder is Take for a node that ignores ids. It keeps repeated operations from that node.
+// misreads returns whether a node is too old for a take. One that ignores ids would apply a repeat again, and one without
+// cancellations would allow them as peeks, which the sender would take for a receipt.
+func (p *Pool) misreads(to node.Peer) func(bucket.Take) bool {
+	version := p.speech(to.Boot).Version
+	return func(t bucket.Take) bool {
+		return t.Repeat && version < protocol.Ledgers || t.Cancel && version < protocol.Colocation
+	}
+}
+
+// takeAtOlder is Take for a node that would misread some of the takes. It keeps those from that node.
 func (p *Pool) takeAtOlder(ctx context.Context, within time.Duration, to node.Peer, takes []bucket.Take, outs []bucket.Outcome) {
-	first := slices.DeleteFunc(slices.Clone(takes), func(t bucket.Take) bool { return t.Repeat })
+	misread := p.misreads(to)
+	first := slices.DeleteFunc(slices.Clone(takes), misread)
 	got := make([]bucket.Outcome, len(first))
 	if len(first) > 0 {
 		p.Take(ctx, within, to, first, got)
 	}
 	for i := range takes {
-		if takes[i].Repeat {
+		if misread(takes[i]) {
 			outs[i] = bucket.Outcome{Err: node.ErrNoIDs}
 		} else {
 			outs[i], got = got[0], got[1:]

@@ -8,17 +8,19 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/node/protocol"
 	"github.com/tokenring/tokenring/node/replication"
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 	"github.com/tokenring/tokenring/ring"
 )
 
-// linkedQuestions returns two linked checks, one that is not linked, and a pause. They use each column of version 7.
+// linkedQuestions returns two linked checks, a cancellation, and a pause. They use each column of version 7.
 func linkedQuestions(tb testing.TB) (all []question) {
 	for seq, t := range []bucket.Take{
 		{Name: "requests", Cost: 1, Colocated: true, Partition: 0, Linked: true, Shadow: true},
 		{Name: "tokens", Cost: 7},
-		{Name: "other", Cost: 1},
+		{Name: "other", Cancel: true},
 		{Name: "requests", Pause: time.Minute, Colocated: true, Partition: ring.Partitions - 1},
 	} {
 		t.Key, t.Limit = "k", limit(tb, 1, time.Second, 10)
@@ -59,12 +61,13 @@ func TestLinksAndPausesOnTheWire(t *testing.T) {
 
 func TestBadColumnsOfLinksAndPauses(t *testing.T) {
 	for name, spoil := range map[string]func(*peerv1.Checks){
-		"a link beyond the end":   func(w *peerv1.Checks) { w.Linked[0] = 4 },
-		"a shadow beyond the end": func(w *peerv1.Checks) { w.Shadowed[0] = 4 },
-		"too few partitions":      func(w *peerv1.Checks) { w.Partitions = w.Partitions[:3] },
-		"too many pauses":         func(w *peerv1.Checks) { w.PausesNs = append(w.PausesNs, 1) },
-		"a negative partition":    func(w *peerv1.Checks) { w.Partitions[0] = -1 },
-		"too high a partition":    func(w *peerv1.Checks) { w.Partitions[0] = ring.Partitions + 1 },
+		"a link beyond the end":         func(w *peerv1.Checks) { w.Linked[0] = 4 },
+		"a shadow beyond the end":       func(w *peerv1.Checks) { w.Shadowed[0] = 4 },
+		"a cancellation beyond the end": func(w *peerv1.Checks) { w.Cancelled[0] = 4 },
+		"too few partitions":            func(w *peerv1.Checks) { w.Partitions = w.Partitions[:3] },
+		"too many pauses":               func(w *peerv1.Checks) { w.PausesNs = append(w.PausesNs, 1) },
+		"a negative partition":          func(w *peerv1.Checks) { w.Partitions[0] = -1 },
+		"too high a partition":          func(w *peerv1.Checks) { w.Partitions[0] = ring.Partitions + 1 },
 	} {
 		w := checksToWire(linkedQuestions(t))
 		spoil(w)
@@ -178,5 +181,18 @@ func TestFrozenCheckIsNotLinkedWithAnotherCaller(t *testing.T) {
 	d.answer(t)
 	if got := d.waited[0]; len(got) != 2 || got[0].Linked {
 		t.Errorf("%+v have waited, want two checks without a link", got)
+	}
+}
+
+// An older node would allow a cancellation as a peek, and the sender would then refund a take that may never have counted.
+func TestCancellationsAreKeptFromOlderNodes(t *testing.T) {
+	for version, want := range map[int]error{protocol.Colocation - 1: node.ErrNoIDs, protocol.Colocation: nil} {
+		_, to := serve(t, 2, "127.0.0.1:0", &decider{do: func([]bucket.Take, []bucket.Outcome) {}})
+		repeat := bucket.Take{Name: "api", Key: "k", Limit: limit(t, 1, time.Second, 10), ID: bucket.OpID{Stream: 1, Seq: 1}, Repeat: true}
+		cancellation := repeat
+		cancellation.Cancel = true
+		if outs := ask(t, pool(t, version, to), to, cancellation, repeat); outs[0].Err != want || outs[1].Err != nil {
+			t.Errorf("version %d: %+v, want the error %v for the cancellation, and none for the repeat", version, outs, want)
+		}
 	}
 }

@@ -177,7 +177,7 @@ var takeBufferPool = sync.Pool{New: func() any { return new(takeBuffers) }}
 
 // Take asks a node to decide takes, and waits for the given time at most. outs[i] is the answer to takes[i].
 func (p *Pool) Take(ctx context.Context, within time.Duration, to node.Peer, takes []bucket.Take, outs []bucket.Outcome) {
-	if anyRepeat(takes) && p.speech(to.Boot).Version < protocol.Ledgers {
+	if anyRepeat(takes) && slices.ContainsFunc(takes, p.misreads(to)) {
 		p.takeAtOlder(ctx, within, to, takes, outs)
 		return
 	}

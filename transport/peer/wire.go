@@ -107,6 +107,9 @@ func checksToWire(questions []question) *peerv1.Checks {
 		if q.take.Shadow {
 			w.Shadowed = append(w.Shadowed, uint32(i))
 		}
+		if q.take.Cancel {
+			w.Cancelled = append(w.Cancelled, uint32(i))
+		}
 		if q.take.Lease != (bucket.LeaseID{}) {
 			w.Leased, w.Leases = append(w.Leased, uint32(i)), append(w.Leases, q.take.Lease[:]...)
 		}
@@ -147,7 +150,7 @@ func checksFromWire(w *peerv1.Checks, into []question, wrong []error) ([]questio
 	if err != nil {
 		return nil, nil, err
 	}
-	for _, marked := range [][]uint32{w.GetCharged(), w.GetReplaced(), w.GetLeased(), w.GetLinked(), w.GetShadowed()} {
+	for _, marked := range [][]uint32{w.GetCharged(), w.GetReplaced(), w.GetLeased(), w.GetLinked(), w.GetShadowed(), w.GetCancelled()} {
 		for _, at := range marked {
 			if !below(at, n) {
 				return nil, nil, fmt.Errorf("position %d of a marked check: expected one below %d", at, n)
@@ -165,6 +168,9 @@ func checksFromWire(w *peerv1.Checks, into []question, wrong []error) ([]questio
 	}
 	for _, at := range w.GetShadowed() {
 		into[at].take.Shadow = true
+	}
+	for _, at := range w.GetCancelled() {
+		into[at].take.Cancel = true
 	}
 	for i, at := range w.GetLeased() {
 		into[at].take.Lease = leases[i]

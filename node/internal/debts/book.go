@@ -1,5 +1,5 @@
 // Package debts keeps what a node owes to the owners of buckets: usage that a failure policy has allowed, and charges, refunds
-// and releases that no owner has confirmed.
+// and releases that no owner has confirmed. Apart from those, it keeps the takes that the node has yet to cancel.
 package debts
 
 import (
@@ -27,7 +27,8 @@ type Book struct {
 	tokens amount // the other entries
 	most   amount // bound for each of the two
 
-	unbilled unbilled
+	unbilled      unbilled
+	cancellations []Debt // see cancellations.go
 }
 
 // NewBook returns a book for so many debts of tokens, and as many of leases. If bytes is 0, only entries are bounded.
@@ -67,15 +68,16 @@ type owedID struct {
 func (b *Book) Owe(t bucket.Take) { b.OweAs(t, false) }
 
 // OweAs is Owe for an operation that a store may have refused to write.
-func (b *Book) OweAs(t bucket.Take, refused bool) {
+func (b *Book) OweAs(t bucket.Take, refused bool) { b.oweSince(t, time.Now(), refused) }
+
+func (b *Book) oweSince(t bucket.Take, at time.Time, refused bool) {
 	if t.Op().MayOwe() {
 		t.Charge = !kinds.RowOf(t.Limit).Leases && t.Pause == 0
 		t.Linked = false
 		t.MaxWait = 0
 		t.Held = false
 		t.Locks = false
-		now := time.Now()
-		b.Add(Debt{Take: t, operations: 1, OwedAt: now, first: now, drained: now, Refused: refused})
+		b.Add(Debt{Take: t, operations: 1, OwedAt: at, first: at, drained: at, Refused: refused})
 	}
 }
 

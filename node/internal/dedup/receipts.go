@@ -17,7 +17,7 @@ const (
 	unseen     receipt = iota // or denied or withheld, which changes nothing
 	applied                   // or about to be, earlier in the same message
 	redeemable                // applied, and see bucket.Outcome.Redeemable
-	declined                  // the sender may have given the operation to another owner
+	declined                  // the sender may have given the operation to another owner, or has cancelled it
 )
 
 // Remembered is how many of the latest ids of a stream have a receipt. They take 512 KiB.
@@ -62,7 +62,7 @@ type Verdict uint8
 // The verdicts.
 const (
 	Applied   Verdict = iota + 1
-	Declined          // its partition had moved
+	Declined          // its partition had moved, or it was cancelled
 	Forgotten         // its id is too old to know
 )
 
@@ -78,6 +78,7 @@ func (r *Receipts) Once(takes []bucket.Take, outs []bucket.Outcome, decide func(
 	book := r.of(id.Stream)
 	book.mu.Lock()
 	defer book.mu.Unlock()
+	book.declineLinked(id.Stream, takes)
 	if fresh := book.begin(id.Stream, takes); fresh > 0 {
 		decide(takes[:fresh], outs[:fresh])
 		book.finish(takes[:fresh], outs, r.moved)
@@ -92,6 +93,53 @@ func (r *Receipts) Once(takes []bucket.Take, outs []bucket.Outcome, decide func(
 		p.repeat(takes[0], outs[:1], decide)
 		return 0, Applied
 	}
+}
+
+// Cancel reports whether the operation with an id is known to have been applied. If it has not been, it never will be.
+func (r *Receipts) Cancel(id bucket.OpID) (wasApplied bool) {
+	book := r.of(id.Stream)
+	book.mu.Lock()
+	defer book.mu.Unlock()
+	return book.decline(id.Seq)
+}
+
+// decline refuses an id for good, unless it has been applied, which it reports.
+func (b *receiptBook) decline(seq uint64) (wasApplied bool) {
+	p := b.page(seq)
+	if seq == 0 || p == nil {
+		return false
+	}
+	if p.get(seq) == unseen {
+		p.set(seq, declined)
+	}
+	return p.get(seq) != declined
+}
+
+// declineLinked declines the takes that are linked with a declined one, since they must not be applied without it.
+func (b *receiptBook) declineLinked(stream uint64, takes []bucket.Take) {
+	for begin, end := 0, 0; begin < len(takes); begin = end {
+		end += bucket.LinkedPrefix(takes[begin:])
+		linked := takes[begin:end]
+		if len(linked) == 1 || !b.hasDeclined(stream, linked) {
+			continue
+		}
+		for i := range linked {
+			if id := linked[i].ID; id.Stream == stream {
+				b.decline(id.Seq)
+			}
+		}
+	}
+}
+
+func (b *receiptBook) hasDeclined(stream uint64, takes []bucket.Take) bool {
+	for i := range takes {
+		if id := takes[i].ID; id.Stream == stream {
+			if p := b.page(id.Seq); p != nil && p.get(id.Seq) == declined {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // repeat decides a take that has been applied, without its cost. A charge of nothing says whether the bucket is in debt, as the first

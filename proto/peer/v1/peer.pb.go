@@ -1008,6 +1008,7 @@ type Checks struct {
 	Linked        []uint32 `protobuf:"varint,17,rep,packed,name=linked,proto3" json:"linked,omitempty"`                     // positions of those that are decided together with the next one
 	Shadowed      []uint32 `protobuf:"varint,18,rep,packed,name=shadowed,proto3" json:"shadowed,omitempty"`                 // positions of those whose denial does not stop the ones that they are linked with
 	PausesNs      []int64  `protobuf:"varint,19,rep,packed,name=pauses_ns,json=pausesNs,proto3" json:"pauses_ns,omitempty"` // of pauses, else 0: one for each check, or no column
+	Cancelled     []uint32 `protobuf:"varint,20,rep,packed,name=cancelled,proto3" json:"cancelled,omitempty"`               // positions of those that cancel the earlier take with their id
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1171,6 +1172,13 @@ func (x *Checks) GetShadowed() []uint32 {
 func (x *Checks) GetPausesNs() []int64 {
 	if x != nil {
 		return x.PausesNs
+	}
+	return nil
+}
+
+func (x *Checks) GetCancelled() []uint32 {
+	if x != nil {
+		return x.Cancelled
 	}
 	return nil
 }
@@ -2914,7 +2922,7 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	" \x01(\bR\n" +
 	"lockLifted\x12\x1f\n" +
 	"\vlock_paused\x18\v \x01(\bR\n" +
-	"lockPaused\"\x95\x04\n" +
+	"lockPaused\"\xb3\x04\n" +
 	"\x06Checks\x124\n" +
 	"\abuckets\x18\x01 \x01(\v2\x1a.tokenring.peer.v1.BucketsR\abuckets\x12\x12\n" +
 	"\x04seqs\x18\x02 \x03(\x04R\x04seqs\x12\x14\n" +
@@ -2939,7 +2947,8 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"partitions\x12\x16\n" +
 	"\x06linked\x18\x11 \x03(\rR\x06linked\x12\x1a\n" +
 	"\bshadowed\x18\x12 \x03(\rR\bshadowed\x12\x1b\n" +
-	"\tpauses_ns\x18\x13 \x03(\x03R\bpausesNs\"\xd0\x04\n" +
+	"\tpauses_ns\x18\x13 \x03(\x03R\bpausesNs\x12\x1c\n" +
+	"\tcancelled\x18\x14 \x03(\rR\tcancelled\"\xd0\x04\n" +
 	"\bOutcomes\x12\x12\n" +
 	"\x04seqs\x18\x01 \x03(\x04R\x04seqs\x12\x18\n" +
 	"\aallowed\x18\x02 \x03(\bR\aallowed\x12\x16\n" +

@@ -893,15 +893,14 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
-	if len(m.PausesNs) > 0 {
+	if len(m.Cancelled) > 0 {
 		var pksize2 int
-		for _, num := range m.PausesNs {
+		for _, num := range m.Cancelled {
 			pksize2 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize2
 		j1 := i
-		for _, num1 := range m.PausesNs {
-			num := uint64(num1)
+		for _, num := range m.Cancelled {
 			for num >= 1<<7 {
 				dAtA[j1] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
@@ -914,16 +913,17 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0x1
 		i--
-		dAtA[i] = 0x9a
+		dAtA[i] = 0xa2
 	}
-	if len(m.Shadowed) > 0 {
+	if len(m.PausesNs) > 0 {
 		var pksize4 int
-		for _, num := range m.Shadowed {
+		for _, num := range m.PausesNs {
 			pksize4 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize4
 		j3 := i
-		for _, num := range m.Shadowed {
+		for _, num1 := range m.PausesNs {
+			num := uint64(num1)
 			for num >= 1<<7 {
 				dAtA[j3] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
@@ -936,16 +936,16 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0x1
 		i--
-		dAtA[i] = 0x92
+		dAtA[i] = 0x9a
 	}
-	if len(m.Linked) > 0 {
+	if len(m.Shadowed) > 0 {
 		var pksize6 int
-		for _, num := range m.Linked {
+		for _, num := range m.Shadowed {
 			pksize6 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize6
 		j5 := i
-		for _, num := range m.Linked {
+		for _, num := range m.Shadowed {
 			for num >= 1<<7 {
 				dAtA[j5] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
@@ -958,17 +958,16 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0x1
 		i--
-		dAtA[i] = 0x8a
+		dAtA[i] = 0x92
 	}
-	if len(m.Partitions) > 0 {
+	if len(m.Linked) > 0 {
 		var pksize8 int
-		for _, num := range m.Partitions {
+		for _, num := range m.Linked {
 			pksize8 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize8
 		j7 := i
-		for _, num1 := range m.Partitions {
-			num := uint64(num1)
+		for _, num := range m.Linked {
 			for num >= 1<<7 {
 				dAtA[j7] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
@@ -981,21 +980,16 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0x1
 		i--
-		dAtA[i] = 0x82
+		dAtA[i] = 0x8a
 	}
-	if m.SentUs != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.SentUs))
-		i--
-		dAtA[i] = 0x78
-	}
-	if len(m.MaxWaitsNs) > 0 {
+	if len(m.Partitions) > 0 {
 		var pksize10 int
-		for _, num := range m.MaxWaitsNs {
+		for _, num := range m.Partitions {
 			pksize10 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize10
 		j9 := i
-		for _, num1 := range m.MaxWaitsNs {
+		for _, num1 := range m.Partitions {
 			num := uint64(num1)
 			for num >= 1<<7 {
 				dAtA[j9] = uint8(uint64(num)&0x7f | 0x80)
@@ -1007,16 +1001,23 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize10))
 		i--
-		dAtA[i] = 0x72
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x82
 	}
-	if len(m.DryCosts) > 0 {
+	if m.SentUs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.SentUs))
+		i--
+		dAtA[i] = 0x78
+	}
+	if len(m.MaxWaitsNs) > 0 {
 		var pksize12 int
-		for _, num := range m.DryCosts {
+		for _, num := range m.MaxWaitsNs {
 			pksize12 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize12
 		j11 := i
-		for _, num1 := range m.DryCosts {
+		for _, num1 := range m.MaxWaitsNs {
 			num := uint64(num1)
 			for num >= 1<<7 {
 				dAtA[j11] = uint8(uint64(num)&0x7f | 0x80)
@@ -1028,16 +1029,16 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize12))
 		i--
-		dAtA[i] = 0x6a
+		dAtA[i] = 0x72
 	}
-	if len(m.AgesNs) > 0 {
+	if len(m.DryCosts) > 0 {
 		var pksize14 int
-		for _, num := range m.AgesNs {
+		for _, num := range m.DryCosts {
 			pksize14 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize14
 		j13 := i
-		for _, num1 := range m.AgesNs {
+		for _, num1 := range m.DryCosts {
 			num := uint64(num1)
 			for num >= 1<<7 {
 				dAtA[j13] = uint8(uint64(num)&0x7f | 0x80)
@@ -1048,6 +1049,27 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			j13++
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize14))
+		i--
+		dAtA[i] = 0x6a
+	}
+	if len(m.AgesNs) > 0 {
+		var pksize16 int
+		for _, num := range m.AgesNs {
+			pksize16 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize16
+		j15 := i
+		for _, num1 := range m.AgesNs {
+			num := uint64(num1)
+			for num >= 1<<7 {
+				dAtA[j15] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j15++
+			}
+			dAtA[j15] = uint8(num)
+			j15++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize16))
 		i--
 		dAtA[i] = 0x62
 	}
@@ -1070,22 +1092,22 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x52
 	}
 	if len(m.Ids) > 0 {
-		var pksize16 int
+		var pksize18 int
 		for _, num := range m.Ids {
-			pksize16 += protohelpers.SizeOfVarint(uint64(num))
+			pksize18 += protohelpers.SizeOfVarint(uint64(num))
 		}
-		i -= pksize16
-		j15 := i
+		i -= pksize18
+		j17 := i
 		for _, num := range m.Ids {
 			for num >= 1<<7 {
-				dAtA[j15] = uint8(uint64(num)&0x7f | 0x80)
+				dAtA[j17] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
-				j15++
+				j17++
 			}
-			dAtA[j15] = uint8(num)
-			j15++
+			dAtA[j17] = uint8(num)
+			j17++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize16))
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize18))
 		i--
 		dAtA[i] = 0x4a
 	}
@@ -1097,33 +1119,13 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x42
 	}
 	if len(m.Leased) > 0 {
-		var pksize18 int
-		for _, num := range m.Leased {
-			pksize18 += protohelpers.SizeOfVarint(uint64(num))
-		}
-		i -= pksize18
-		j17 := i
-		for _, num := range m.Leased {
-			for num >= 1<<7 {
-				dAtA[j17] = uint8(uint64(num)&0x7f | 0x80)
-				num >>= 7
-				j17++
-			}
-			dAtA[j17] = uint8(num)
-			j17++
-		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize18))
-		i--
-		dAtA[i] = 0x3a
-	}
-	if len(m.Replaced) > 0 {
 		var pksize20 int
-		for _, num := range m.Replaced {
+		for _, num := range m.Leased {
 			pksize20 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize20
 		j19 := i
-		for _, num := range m.Replaced {
+		for _, num := range m.Leased {
 			for num >= 1<<7 {
 				dAtA[j19] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
@@ -1134,16 +1136,16 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize20))
 		i--
-		dAtA[i] = 0x32
+		dAtA[i] = 0x3a
 	}
-	if len(m.Charged) > 0 {
+	if len(m.Replaced) > 0 {
 		var pksize22 int
-		for _, num := range m.Charged {
+		for _, num := range m.Replaced {
 			pksize22 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize22
 		j21 := i
-		for _, num := range m.Charged {
+		for _, num := range m.Replaced {
 			for num >= 1<<7 {
 				dAtA[j21] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
@@ -1154,16 +1156,16 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize22))
 		i--
-		dAtA[i] = 0x2a
+		dAtA[i] = 0x32
 	}
-	if len(m.BudgetsUs) > 0 {
+	if len(m.Charged) > 0 {
 		var pksize24 int
-		for _, num := range m.BudgetsUs {
+		for _, num := range m.Charged {
 			pksize24 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize24
 		j23 := i
-		for _, num := range m.BudgetsUs {
+		for _, num := range m.Charged {
 			for num >= 1<<7 {
 				dAtA[j23] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
@@ -1174,46 +1176,66 @@ func (m *Checks) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize24))
 		i--
-		dAtA[i] = 0x22
+		dAtA[i] = 0x2a
 	}
-	if len(m.Costs) > 0 {
+	if len(m.BudgetsUs) > 0 {
 		var pksize26 int
-		for _, num := range m.Costs {
-			pksize26 += protohelpers.SizeOfZigzag(uint64(num))
+		for _, num := range m.BudgetsUs {
+			pksize26 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize26
 		j25 := i
-		for _, num := range m.Costs {
-			x27 := (uint64(num) << 1) ^ uint64((num >> 63))
-			for x27 >= 1<<7 {
-				dAtA[j25] = uint8(uint64(x27)&0x7f | 0x80)
+		for _, num := range m.BudgetsUs {
+			for num >= 1<<7 {
+				dAtA[j25] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
 				j25++
-				x27 >>= 7
 			}
-			dAtA[j25] = uint8(x27)
+			dAtA[j25] = uint8(num)
 			j25++
 		}
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize26))
 		i--
+		dAtA[i] = 0x22
+	}
+	if len(m.Costs) > 0 {
+		var pksize28 int
+		for _, num := range m.Costs {
+			pksize28 += protohelpers.SizeOfZigzag(uint64(num))
+		}
+		i -= pksize28
+		j27 := i
+		for _, num := range m.Costs {
+			x29 := (uint64(num) << 1) ^ uint64((num >> 63))
+			for x29 >= 1<<7 {
+				dAtA[j27] = uint8(uint64(x29)&0x7f | 0x80)
+				j27++
+				x29 >>= 7
+			}
+			dAtA[j27] = uint8(x29)
+			j27++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize28))
+		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Seqs) > 0 {
-		var pksize29 int
+		var pksize31 int
 		for _, num := range m.Seqs {
-			pksize29 += protohelpers.SizeOfVarint(uint64(num))
+			pksize31 += protohelpers.SizeOfVarint(uint64(num))
 		}
-		i -= pksize29
-		j28 := i
+		i -= pksize31
+		j30 := i
 		for _, num := range m.Seqs {
 			for num >= 1<<7 {
-				dAtA[j28] = uint8(uint64(num)&0x7f | 0x80)
+				dAtA[j30] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
-				j28++
+				j30++
 			}
-			dAtA[j28] = uint8(num)
-			j28++
+			dAtA[j30] = uint8(num)
+			j30++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize29))
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize31))
 		i--
 		dAtA[i] = 0x12
 	}
@@ -3417,6 +3439,7 @@ func (m *Checks) ResetVT() {
 		f14 := m.Linked[:0]
 		f15 := m.Shadowed[:0]
 		f16 := m.PausesNs[:0]
+		f17 := m.Cancelled[:0]
 		m.Reset()
 		m.Seqs = f0
 		m.Costs = f1
@@ -3435,6 +3458,7 @@ func (m *Checks) ResetVT() {
 		m.Linked = f14
 		m.Shadowed = f15
 		m.PausesNs = f16
+		m.Cancelled = f17
 	}
 }
 func (m *Checks) ReturnToVTPool() {
@@ -3941,6 +3965,13 @@ func (m *Checks) SizeVT() (n int) {
 	if len(m.PausesNs) > 0 {
 		l = 0
 		for _, e := range m.PausesNs {
+			l += protohelpers.SizeOfVarint(uint64(e))
+		}
+		n += 2 + protohelpers.SizeOfVarint(uint64(l)) + l
+	}
+	if len(m.Cancelled) > 0 {
+		l = 0
+		for _, e := range m.Cancelled {
 			l += protohelpers.SizeOfVarint(uint64(e))
 		}
 		n += 2 + protohelpers.SizeOfVarint(uint64(l)) + l
@@ -8164,6 +8195,82 @@ func (m *Checks) UnmarshalVT(dAtA []byte) error {
 				}
 			} else {
 				return fmt.Errorf("proto: wrong wireType = %d for field PausesNs", wireType)
+			}
+		case 20:
+			if wireType == 0 {
+				var v uint32
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					v |= uint32(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				m.Cancelled = append(m.Cancelled, v)
+			} else if wireType == 2 {
+				var packedLen int
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					packedLen |= int(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				if packedLen < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				var count int
+				for _, integer := range dAtA[iNdEx:postIndex] {
+					if integer < 128 {
+						count++
+					}
+				}
+				elementCount = count
+				if elementCount != 0 && len(m.Cancelled) == 0 && cap(m.Cancelled) < elementCount {
+					m.Cancelled = make([]uint32, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v uint32
+					for shift := uint(0); ; shift += 7 {
+						if shift >= 64 {
+							return protohelpers.ErrIntOverflow
+						}
+						if iNdEx >= l {
+							return io.ErrUnexpectedEOF
+						}
+						b := dAtA[iNdEx]
+						iNdEx++
+						v |= uint32(b&0x7F) << shift
+						if b < 0x80 {
+							break
+						}
+					}
+					m.Cancelled = append(m.Cancelled, v)
+				}
+			} else {
+				return fmt.Errorf("proto: wrong wireType = %d for field Cancelled", wireType)
 			}
 		default:
 			iNdEx = preIndex

@@ -1,0 +1,47 @@
+package debts
+
+import (
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/internal/dedup"
+)
+
+// A cancellation is a take in doubt whose check was denied. It is not known to stand for any usage, so it has its own
+// bound, and Len, Dropped and Unbilled leave it out.
+
+// MaxCancellations is how many cancellations a book keeps. It drops further ones.
+const MaxCancellations = 4096
+
+// Cancel remembers to cancel a take that was first sent at a time.
+func (b *Book) Cancel(t bucket.Take, sent time.Time) {
+	b.AddCancellation(Debt{Take: t, OwedAt: sent, Expires: sent.Add(dedup.DoubtFor)})
+}
+
+// AddCancellation puts back what WithdrawCancellations has returned.
+func (b *Book) AddCancellation(d Debt) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.cancellations) < MaxCancellations {
+		b.cancellations = append(b.cancellations, d)
+	}
+}
+
+// WithdrawCancellations removes and returns all cancellations.
+func (b *Book) WithdrawCancellations() []Debt {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	all := b.cancellations
+	b.cancellations = nil
+	return all
+}
+
+// Refund owes the refund of a cancelled take that has counted in a period. It is dated like the take, so that it has no
+// effect after a reset, and reaches the report of a billed period that has ended.
+func (b *Book) Refund(cancelled Debt, period bucket.PeriodID) {
+	t := cancelled.Take
+	t.Cost = -t.Cost
+	t.Period = period
+	t.ID, t.Repeat = bucket.OpID{}, false
+	b.oweSince(t, cancelled.OwedAt, false)
+}
