@@ -137,7 +137,7 @@ func TestOnlyQuotasOfDeniedChecksAreCancelled(t *testing.T) {
 		"allowed":            {[]string{"open", "owed"}, true, protocol.Max},
 		"denied in shadow":   {[]string{"open", "shadow"}, true, protocol.Max},
 		"a rate":             {[]string{"rate"}, false, protocol.Max},
-		"with an older node": {[]string{"closed"}, false, protocol.Colocation - 1},
+		"with an older node": {[]string{"closed"}, false, protocol.Cancellations - 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withCancelling(t, func(c *cancelling) {

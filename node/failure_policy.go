@@ -74,7 +74,7 @@ func (n *Node) revocableTakes(b *batch, g *group) (all []span) {
 
 // ownersCancel reports whether the receivers of takes understand cancellations. Redis and older nodes do not.
 func (n *Node) ownersCancel() bool {
-	return n.config.Holders != nil && n.receiversDeduplicate() && n.protocol.Load() >= protocol.Colocation
+	return n.config.Holders != nil && n.receiversDeduplicate() && n.protocol.Load() >= protocol.Cancellations
 }
 
 func isRevocable(t *bucket.Take) bool {

@@ -95,4 +95,6 @@ const (
 	Colocation = v7
 	// Pauses adds max_pause, and the operation that pauses a key.
 	Pauses = v7
+	// Cancellations lets a node cancel a take from a quota that got no response.
+	Cancellations = v7
 )

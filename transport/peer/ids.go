@@ -105,7 +105,7 @@ func readIDs(w *peerv1.Checks, into []question) error {
 func (p *Pool) misreads(to node.Peer) func(bucket.Take) bool {
 	version := p.speech(to.Boot).Version
 	return func(t bucket.Take) bool {
-		return t.Repeat && version < protocol.Ledgers || t.Cancel && version < protocol.Colocation
+		return t.Repeat && version < protocol.Ledgers || t.Cancel && version < protocol.Cancellations
 	}
 }
 

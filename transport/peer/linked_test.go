@@ -186,7 +186,7 @@ func TestFrozenCheckIsNotLinkedWithAnotherCaller(t *testing.T) {
 
 // An older node would allow a cancellation as a peek, and the sender would then refund a take that may never have counted.
 func TestCancellationsAreKeptFromOlderNodes(t *testing.T) {
-	for version, want := range map[int]error{protocol.Colocation - 1: node.ErrNoIDs, protocol.Colocation: nil} {
+	for version, want := range map[int]error{protocol.Cancellations - 1: node.ErrNoIDs, protocol.Cancellations: nil} {
 		_, to := serve(t, 2, "127.0.0.1:0", &decider{do: func([]bucket.Take, []bucket.Outcome) {}})
 		repeat := bucket.Take{Name: "api", Key: "k", Limit: limit(t, 1, time.Second, 10), ID: bucket.OpID{Stream: 1, Seq: 1}, Repeat: true}
 		cancellation := repeat
