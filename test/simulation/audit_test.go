@@ -16,7 +16,7 @@ func (c *cluster) audit() {
 	for _, limit := range policies {
 		c.setQuota(reader, limit, quota)
 	}
-	dropped, evicted := c.auditExport(reader)+c.auditTimed(reader), map[*account]bool{}
+	dropped, evicted := c.auditExport(reader)+c.auditTimed(reader)+c.auditSites(), map[*account]bool{}
 	for _, a := range c.ledger.accounts {
 		if a.billed() {
 			continue

@@ -14,8 +14,9 @@ import (
 type bill struct {
 	plan     string
 	day      int
-	edit     int // of the limits at its origin
-	oldest   int // the same, of the node that is furthest behind
+	edit     int  // of the limits at its origin
+	oldest   int  // the same, of the node that is furthest behind
+	oneStep  bool // its check has a colocated limit, and no other
 	response node.Answer
 	sentTo   []uint64 // boots of the owners of its partition, as its origin saw them while it may have sent the operation
 }
@@ -45,13 +46,20 @@ func (c *cluster) callBilled() {
 	op := pick(c.rand, []bucket.Op{bucket.OpTake, bucket.OpTake, bucket.OpTake, bucket.OpCharge})
 	var entries []*entry
 	var checks []node.Check
+	var companions []*request // come first, since the plan of the last part would replace their numbers
+	if len(accounts) > 0 {
+		if q := c.companionOf(accounts[0], p, op); q != nil {
+			companions, checks, accounts = []*request{q}, []node.Check{q.Check}, accounts[:1]
+			plan, day = "", 0
+		}
+	}
 	for i, a := range accounts {
 		e := a.open(p)
-		e.op, e.bill = op, bill{plan: plan, day: day, edit: p.limits, oldest: c.oldestEdit()}
+		e.op, e.bill = op, bill{plan: plan, day: day, edit: p.limits, oldest: c.oldestEdit(), oneStep: companions != nil}
 		e.noteRoute()
 		check := a.check(e.cost())
 		check.Charge, check.Plan, check.AnchorDay = op == bucket.OpCharge, plan, day
-		check.Joint, check.Itemized = i < len(accounts)-1, len(accounts) > 1
+		check.Joint, check.Itemized = i < len(accounts)-1, len(companions)+len(accounts) > 1
 		entries, checks = append(entries, e), append(checks, check)
 	}
 	if len(checks) == 0 {
@@ -61,9 +69,10 @@ func (c *cluster) callBilled() {
 	c.background.Go(func() {
 		defer p.calls.Done()
 		answers, answered := p.check(checks...), time.Now()
+		c.respond(companions, answers, answered)
 		c.ledger.responses <- func() {
 			for i, e := range entries {
-				e.response, e.answered, e.busy = answers[i], answered, false
+				e.response, e.answered, e.busy = answers[len(companions)+i], answered, false
 				e.noteRoute()
 				e.conclude(node.Verdict(answers).Allowed)
 				if e.known == owed {
@@ -123,6 +132,8 @@ func (e *entry) conclude(allowed bool) {
 		e.known = owed
 	case counts:
 		e.known, e.owner = confirmed, a.Node
+	case e.oneStep && !a.Degraded:
+		e.known = refused
 	case a.Allowed:
 		e.known = withdrawn
 	case !a.Degraded:
@@ -167,7 +178,7 @@ func (c *cluster) auditVerdict(e *entry) {
 	case !a.Allowed && (a.Unlimited || e.limit == "trial"):
 		c.failf("%v is denied by a limit that denies nothing: %+v", e, a)
 	case a.Degraded || e.op != bucket.OpTake:
-	case e.known == refused && a.Used+e.cost() <= got:
+	case !a.Allowed && a.Used+e.cost() <= got:
 		c.failf("%v is denied with %d of %d tokens used", e, a.Used, got)
 	case e.known == confirmed && (a.Used < e.cost() || a.Used > got != a.ShadowDenied) && !c.attempts.fittedAtFirst(e, quotas):
 		c.failf("%v is allowed with %d of %d tokens used: %+v", e, a.Used, got, a)

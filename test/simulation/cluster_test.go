@@ -65,7 +65,7 @@ type edit struct {
 func TestUsageCountsOnce(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(200)) // a cluster has little live memory, and makes much garbage
 	var sum totals
-	t.Run("seed", func(t *testing.T) { eachSeed(t, long.Form[uint64](10, 200), &sum, (*cluster).runSeed) })
+	t.Run("seed", func(t *testing.T) { eachSeed(t, long.Form[uint64](8, 160), &sum, (*cluster).runSeed) })
 	t.Logf("%d operations had to count, %d more were destroyed with all their copies, %d owed ones were dropped and reported",
 		sum.required.Load(), sum.excused.Load(), sum.dropped.Load())
 	t.Logf("audited: %d minorities, %d resumed partitions, %d checks of the policy allow below the minimum, %d stops below it, %d lost zones",
@@ -75,6 +75,9 @@ func TestUsageCountsOnce(t *testing.T) {
 	t.Logf("timed limits: %d decisions, %d of them calm or after one crash, %d with a wait, %d locked; %d facts on replicas, "+
 		"%d degraded start times, %d withdrawn hits", sum.rulings.Load(), sum.exact.Load(), sum.waits.Load(), sum.locked.Load(),
 		sum.copied.Load(), sum.paced.Load(), sum.refunds.Load())
+	t.Logf("colocated limits: %d steps, %d of them with a joint wait; %d takes were withheld, and %d were in denied checks, "+
+		"of which %d had counted before a failover; %d pauses, %d of them owed; %d starts after a pause", sum.steps.Load(), sum.jointWaits.Load(), sum.withheld.Load(),
+		sum.deniedSteps.Load(), sum.resent.Load(), sum.pauses.Load(), sum.owedPauses.Load(), sum.resumes.Load())
 	t.Logf("missing from reports: %d checks within a gap, %d of nodes that have left no trace; %d losses were held to the bound of the log",
 		sum.listed.Load(), sum.traceless.Load(), sum.bounded.Load())
 	t.Logf("verdicts: %d exports during faults were complete; %d gaps were accepted; a complete report may lack %d of %d allowed checks",
@@ -85,6 +88,9 @@ func TestUsageCountsOnce(t *testing.T) {
 	}
 	if min(sum.exact.Load(), sum.waits.Load(), sum.locked.Load(), sum.copied.Load(), sum.paced.Load()) == 0 {
 		t.Error("an audit of the timed limits has had no occasion")
+	}
+	if min(sum.jointWaits.Load(), sum.withheld.Load(), sum.deniedSteps.Load(), sum.owedPauses.Load(), sum.resumes.Load()) == 0 {
+		t.Error("an audit of the colocated limits has had no occasion")
 	}
 	if sum.excused.Load() > sum.required.Load()/2 {
 		t.Error("so many operations are excused that the audit shows little")
@@ -100,7 +106,7 @@ func newCluster(t *testing.T, seed uint64, sum *totals) *cluster {
 	}
 	c.net = newNetwork(seed, c.upTo(8*time.Millisecond))
 	prices := priceList{policy: pick(r, policies), pro: 5_000_000, overrides: map[string][]override{}}
-	set, err := limits.Parse([]byte(limitsFile+billedLimits(prices)+timedFile()), limits.Allow)
+	set, err := limits.Parse([]byte(limitsFile+billedLimits(prices)+timedFile()+colocatedFile()), limits.Allow)
 	c.must(err)
 	c.registry, c.edits = limits.NewRegistry(limits.RegistryConfig{Read: set}), []edit{{set, prices}}
 	disks := r.IntN(5) > 0
@@ -132,6 +138,8 @@ func (c *cluster) runSeed() {
 	if c.seed%skewedEvery == 0 {
 		c.skewClocks()
 		more = slices.Concat(more, clockFaults)
+	} else {
+		more = slices.Concat(more, []fault{(*cluster).loseResponses, (*cluster).loseResponses})
 	}
 	c.runWith(more)
 }
@@ -162,6 +170,7 @@ func (c *cluster) runWith(more []fault) {
 		c.call()
 	}
 	c.serve(time.Until(periodEnd) + c.skew + time.Second)
+	c.pauseEverywhere()
 	c.heal()
 	c.audit()
 	c.auditEvictions()

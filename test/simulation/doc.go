@@ -75,6 +75,24 @@
 //   - What a node owes is charged once or reported, and the start times that it gives out by itself keep to the rate.
 //   - A steady cluster has each fact on a replica after the lag, and the snapshot of a graceful stop lacks none.
 //
+// # Colocated limits and pauses
+//
+// Families of colocated limits have all the audits above. They combine rates that wait, a rate in shadow mode, a concurrency
+// limit, windows with a lockout, and the policies allow, deny and local. Each billed quota has a colocated limit too, and the
+// ledger counts these checks like any other. One fault loses the responses to such checks after their owner has replicated them,
+// so that they are repeated at that owner or the next.
+//
+//   - A store gets all limits of a check in one step. If an enforced one denies, it withholds all others, and only then.
+//   - A check that an owner has denied counts for no limit, also after a repeat. Only a rate that is resent to a new owner may
+//     have counted at the old one (I9). The slot of a denied check is released.
+//   - The rates of a step get one start time, no later than one of them needs. Each counts as of that time (I2).
+//   - A pause is a fact like a lock. No start that is granted while it is due lies inside it, and a rate resumes with one token.
+//     As with locks, the later one wins if two writers have not seen each other's. A pause that an unlock did not see may stay.
+//   - A confirmed pause is in a store. An owed one arrives with the time that is left, unless it has ended or is reported.
+//
+// TestWorkersShareAVendor lets workers with small and large calls wait for two rates, across a pause and a restart of the owner.
+// The start times that they are told keep to both rates, and all workers get about the same number of starts.
+//
 // # Zones and the minimum
 //
 // Three of five seeds give their nodes --zone, --min-nodes above half, or both, and some only to a part of the nodes.
@@ -117,9 +135,9 @@
 // and the simulation extends its calls to peers instead. Gossip is not delayed.
 //
 // Each third seed of TestUsageCountsOnce adds these faults to its mix. TestPartialFaults injects one or two of them into a
-// settled cluster, or crashes or cuts off an owner. A second before, it has exhausted or locked keys of rates, quotas, windows and
-// lockouts, under the policies allow and local. It then calls every node, with single and multi-limit checks, and audits
-// each response from the first moment of the fault:
+// settled cluster, or crashes or cuts off an owner. A second before, it has exhausted, locked or paused keys of rates, quotas, windows
+// and lockouts, under the policies allow and local. It then calls every node, with single, colocated and other multi-limit checks,
+// and audits each response from the first moment of the fault:
 //
 //   - No check of such a key is allowed (I16). Most go to a node that has not denied the key for over a second, and so cannot
 //     remember a denial. A check is excused only if the injected fault keeps both the owner and the replica from responding in

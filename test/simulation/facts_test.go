@@ -11,9 +11,12 @@ import (
 // A fact is something that a ruling has left in a bucket. Any later ruling may reflect it, and must if it is due.
 type fact struct {
 	*ruling
-	what effect
-	id   string    // of a hit in a window; empty for a token of a quota
-	full time.Time // of a reservation: the earliest time at which its bucket can be full again
+	what     effect
+	id       string        // of a hit in a window; empty for a token of a quota
+	full     time.Time     // of a reservation: the earliest time at which its bucket can be full again
+	until    time.Time     // of a pause, or of an unlock: when the pause ends that it has begun or lifted
+	skipped  time.Duration // of a reservation: at most how much it has left unused, by a joint wait or a pause
+	unmerged bool          // it was made while other writers may have had usage that its bucket lacked
 
 	knownTo   map[bucket.Writer]bool // a writer forgets nothing that its bucket has had
 	undoneFor map[bucket.Writer]bool // these have refunded or reset it
@@ -31,12 +34,16 @@ const (
 	reservation effect = "reservation" // any take or charge of a rate
 	lock        effect = "lock"
 	unlock      effect = "reset"
+	pause       effect = "pause"
 )
 
 func (k *timedKey) add(r *ruling, what effect) *fact {
 	f := &fact{
 		ruling: r, what: what, knownTo: map[bucket.Writer]bool{r.writer: true}, undoneFor: map[bucket.Writer]bool{},
 		excused: r.ended(),
+	}
+	if what == unlock && r.before.Lock.Paused {
+		f.until = time.Unix(0, r.before.Lock.Until)
 	}
 	// The reset of another writer also ends the usage of its own instant, whichever goroutine has run first.
 	f.undone = (what == hit || what == reservation) && slices.ContainsFunc(k.facts, func(o *fact) bool {
@@ -60,7 +67,7 @@ func (f *fact) in(st bucket.State, at time.Time) bool {
 		// These rates refill one unit per nanosecond.
 		return st.Version == f.take.Version && st.Deficit > 0 && !at.Add(time.Duration(st.Deficit)).Before(f.full)
 	}
-	return st.Lock.At >= f.at.UnixNano()
+	return st.Lock.At >= f.dated().UnixNano()
 }
 
 // live reports whether the fact's own bucket shows it, and copies still need it at a time.
@@ -72,8 +79,10 @@ func (c *cluster) live(k *timedKey, f *fact, at time.Time) bool {
 		return at.Before(f.at.Add(f.limit.FillTime() - f.take.Age))
 	case f.what == reservation:
 		return at.Before(f.full) && f.take.Version == c.newest(k).Version
+	case f.what == pause:
+		return at.Before(f.until) || isRate(f.limit) && at.Before(f.until.Add(f.limit.FillTime()))
 	}
-	return at.Before(f.at.Add(f.limit.Options().Lockout))
+	return at.Before(f.at.Add(f.limit.Options().Lockout)) || at.Before(f.until)
 }
 
 // due reports whether a ruling has to reflect a fact.
@@ -98,7 +107,7 @@ func (c *cluster) excuseFacts(before, after map[string][]bucket.State, ended []*
 	for _, k := range c.timed.keys {
 		for _, f := range k.facts {
 			in := func(st bucket.State) bool { return f.in(st, now) }
-			if !slices.ContainsFunc(before[k.key], in) || slices.ContainsFunc(after[k.key], in) {
+			if !slices.ContainsFunc(before[k.label()], in) || slices.ContainsFunc(after[k.label()], in) {
 				continue
 			}
 			if f.excused = true; saved && c.live(k, f, now) {

@@ -85,6 +85,8 @@ type totals struct {
 	listed, traceless, bounded, accepted                  atomic.Int64 // see gaps_test.go
 	complete, allowed, excusable                          atomic.Int64 // see export_test.go
 	rulings, exact, waits, locked, copied, paced, refunds atomic.Int64 // occasions for the audits of timed limits
+	steps, jointWaits, withheld, deniedSteps, resent      atomic.Int64 // see steps_test.go
+	pauses, owedPauses, resumes                           atomic.Int64 // see pauses_test.go
 }
 
 // newLedger returns accounts for each limit in each partition.
@@ -176,7 +178,7 @@ func (l *ledger) withPrepaid(st bucket.State) bucket.State {
 	return joined[0]
 }
 
-// copies returns by key what the memories of running nodes and the disks of stopped ones hold. A running node does not
+// copies returns by label what the memories of running nodes and the disks of stopped ones hold. A running node does not
 // read its disk again: its next snapshot replaces what it has dropped from memory.
 func (c *cluster) copies() map[string][]bucket.State { return c.copiesAt(c.machines...) }
 
@@ -190,7 +192,8 @@ func (c *cluster) copiesAt(machines ...*machine) map[string][]bucket.State {
 	all := map[string][]bucket.State{}
 	add := func(p *datadir.Partition) {
 		for _, st := range p.Buckets {
-			all[st.Key] = append(all[st.Key], withPrevious(c.ledger.withPrepaid(st)))
+			id := label(st.Name, st.Key)
+			all[id] = append(all[id], withPrevious(c.ledger.withPrepaid(st)))
 		}
 	}
 	for _, m := range machines {

@@ -16,6 +16,9 @@ func (f *fact) lockedFor(r *ruling) (may []time.Duration) {
 	if f.what == unlock {
 		return []time.Duration{0}
 	}
+	if f.what == pause {
+		return []time.Duration{max(f.until.Sub(r.at), 0)}
+	}
 	for _, length := range append([]time.Duration{f.limit.Options().Lockout}, f.shortened...) {
 		may = append(may, max(min(length, r.limit.Options().Lockout)-r.at.Sub(f.at), 0))
 	}
@@ -30,30 +33,41 @@ func (f *fact) shorten(r *ruling) {
 	}
 }
 
-// auditLock checks that a ruling shows the last lock or reset that is due, or a later one, or else begins a lock by a
-// real denial. It reports whether the key was locked before.
-func (c *cluster) auditLock(k *timedKey, r *ruling) (wasLocked bool) {
+// possibleLocks returns the locks, pauses and resets of which a ruling may show any: the last that is due, and later ones.
+// If none is due, it may also show none.
+func (c *cluster) possibleLocks(k *timedKey, r *ruling) (locks []*fact, isAnyDue bool) {
 	var last *fact
+	isLater := func(f *fact) bool { return last == nil || !f.dated().Before(last.dated()) }
 	for _, f := range k.facts {
-		if (f.what == lock || f.what == unlock) && c.due(k, f, r) {
+		if f.isLock() && isLater(f) && c.due(k, f, r) {
 			last = f
 		}
 	}
+	for _, f := range k.facts {
+		if f.isLock() && (isLater(f) || c.outlives(k, f, r)) {
+			locks = append(locks, f)
+		}
+	}
+	return locks, last != nil
+}
+
+// auditLock checks that a ruling shows one of its possibleLocks, or else begins a lock by a real denial. It reports whether
+// a lock has kept the ruling from its tokens. The pause of a rate does not: it withholds them.
+func (c *cluster) auditLock(k *timedKey, r *ruling) (wasLocked bool) {
+	possible, isAnyDue := c.possibleLocks(k, r)
 	var may []time.Duration
-	if last == nil {
+	if !isAnyDue {
 		may = append(may, 0)
 	}
-	for _, f := range k.facts {
-		if (f.what == lock || f.what == unlock) && (last == nil || !f.at.Before(last.at)) {
-			may = append(may, f.lockedFor(r)...)
-			f.shorten(r)
-		}
+	for _, f := range possible {
+		may = append(may, f.lockedFor(r)...)
+		f.shorten(r)
 	}
 	shown := func(left time.Duration) bool {
 		return slices.ContainsFunc(may, func(d time.Duration) bool { return (d - left).Abs() < tie })
 	}
 	lockout := r.limit.Options().Lockout
-	denied := lockout > 0 && !r.Allowed && r.asks() > 0 && r.asks() <= r.Burst
+	denied := lockout > 0 && !r.Paused && !r.Allowed && r.asks() > 0 && r.asks() <= r.Burst
 	locks := denied && r.take.Op() == bucket.OpTake
 	held, settles := k.followHolds(r)
 	if locks && held && r.LockedFor == 0 {
@@ -62,8 +76,11 @@ func (c *cluster) auditLock(k *timedKey, r *ruling) (wasLocked bool) {
 	}
 	locks = locks || settles && k.deferred && r.LockedFor == lockout
 	c.sum.locked.Add(count(r.LockedFor > 0))
+	paces := r.Paused && isRate(r.limit)
+	startsEarly := r.Allowed && r.asks() > 0 && (!paces || r.Wait < r.LockedFor)
+	c.sum.resumes.Add(count(paces && r.takes()))
 	switch {
-	case r.LockedFor > 0 && (r.Remaining > 0 || r.Allowed && r.asks() > 0 || r.ResetAfter < r.LockedFor):
+	case r.LockedFor > 0 && (r.Remaining > 0 || startsEarly || r.ResetAfter < r.LockedFor):
 		c.failOn(k, "request %s is not held back by its lock", r.take.Plan)
 	case locks && r.LockedFor == 0:
 		c.failOn(k, "the denial of request %s begins no lock", r.take.Plan)
@@ -75,7 +92,7 @@ func (c *cluster) auditLock(k *timedKey, r *ruling) (wasLocked bool) {
 	case !shown(r.LockedFor):
 		c.failOn(k, "request %s finds a lock of %v, want one of %v", r.take.Plan, r.LockedFor, slices.Compact(may))
 	}
-	return r.LockedFor > 0
+	return r.LockedFor > 0 && !paces
 }
 
 // followHolds reports whether the store of a ruling may have had held hits, and whether the ruling settles one.

@@ -127,7 +127,7 @@ func (w *relayWatch) wantReplicas() {
 	copies := w.inMemory()
 	for _, check := range slices.Concat(bulkChecks(false), bulkChecks(true)) {
 		var used []int64
-		for _, st := range copies[check.Key] {
+		for _, st := range copies[label(check.Limit, check.Key)] {
 			used = append(used, st.Deficit)
 		}
 		if len(used) != 2 || used[0] != used[1] {

@@ -23,12 +23,17 @@ type request struct {
 	answered time.Time
 	response node.Answer
 	rulings  []*ruling
+
+	// These are set for the keys of a site.
+	siblings  []*request  // all parts of its check on timed keys, including itself
+	verdict   node.Answer // of the whole check
+	deposited bool        // see enterDeposits
 }
 
 // callTimed starts a check of a timedKey, or a dry run on an account, which its digits would show if it counted.
 func (c *cluster) callTimed() {
 	l := c.timed
-	p, k := pick(l.rand, c.machines).process, pick(l.rand, l.keys)
+	p, k := pick(l.rand, c.machines).process, pick(l.rand, l.keys[:partitions])
 	if !p.serves() {
 		return
 	}
@@ -77,10 +82,13 @@ func (c *cluster) newRequest(origin *process, k *timedKey, what string) *request
 		q.Cost = bucket.Reset
 	case "unlock":
 		q.Cost = bucket.Unlock
+	case "pause":
+		q.Cost, q.Pause = 0, pick(l.rand, pauseLengths)
 	case "dry":
-		q.Cost, q.DryCost = 0, 1+l.rand.Int64N(2)
+		q.Cost, q.DryCost = 0, 1+l.rand.Int64N(2)*count(!k.slots())
 	}
-	if what == "wait" || what == "dry" && slices.Contains(k.mix, "wait") {
+	waits := slices.Contains(k.mix, "wait") || k.site != nil && slices.Contains(k.site.mix, "wait")
+	if what == "wait" || what == "dry" && waits {
 		q.MaxWait = pick(l.rand, []time.Duration{1500 * time.Millisecond, bucket.LongestWait, bucket.LongestWait})
 		q.maxWait = min(q.MaxWait, c.edits[origin.limits].set.Resolve(k.name, k.key).Limit.Options().MaxWait)
 	}
@@ -100,14 +108,24 @@ func (c *cluster) send(parts ...*request) {
 	c.background.Go(func() {
 		defer p.calls.Done()
 		answers, answered := p.check(checks...), time.Now()
-		c.timed.mu.Lock()
-		defer c.timed.mu.Unlock()
-		c.timed.queue = append(c.timed.queue, func() {
-			for i, q := range parts {
-				q.response, q.answered = answers[i], answered
+		c.respond(parts, answers, answered)
+		p.useSlot(node.Verdict(answers))
+	})
+}
+
+// respond queues the response to a check that begins with these parts.
+func (c *cluster) respond(parts []*request, answers []node.Answer, answered time.Time) {
+	c.timed.mu.Lock()
+	defer c.timed.mu.Unlock()
+	c.timed.queue = append(c.timed.queue, func() {
+		for i, q := range parts {
+			q.response, q.answered = answers[i], answered
+			if q.key.site != nil {
+				c.auditSiteResponse(q, node.Verdict(answers))
+			} else {
 				c.auditResponse(q, node.Verdict(answers).Allowed)
 			}
-		})
+		}
 	})
 }
 
@@ -116,7 +134,7 @@ func (q *request) start() time.Time { return q.answered.Add(q.response.Wait) }
 // applied returns the cost of the operations of a kind that stores have applied for the request.
 func (q *request) applied(op bucket.Op) (cost int64) {
 	for _, r := range q.rulings {
-		if r.take.Op() == op && (r.Allowed || op == bucket.OpCharge) {
+		if r.take.Op() == op && !r.withheld && (r.Allowed || op == bucket.OpCharge) {
 			cost += r.take.Cost
 		}
 	}
@@ -189,6 +207,11 @@ func (k *timedKey) unpaid(p *process) (least, most int64) {
 		if q.origin != p {
 			continue
 		}
+		if k.site != nil {
+			atLeast, atMost := q.owedAtSite()
+			least, most = least+atLeast-q.applied(bucket.OpCharge), most+atMost-q.applied(bucket.OpCharge)
+			continue
+		}
 		owed, charged := q.Cost*count(q.Charge || q.fromShare()), q.applied(bucket.OpCharge)
 		open := owed * count(q.applied(bucket.OpTake) == 0)
 		if least += open - charged; q.response.Kind == node.Rate {
@@ -203,7 +226,7 @@ func (k *timedKey) unpaid(p *process) (least, most int64) {
 // minimum passes what it owes on with its buckets.
 func (c *cluster) deposited(k *timedKey) (tokens int64) {
 	for _, p := range c.processes {
-		if k.policy != "deny" && p.leaving() && p.flags.minNodes > 0 {
+		if (k.policy != "deny" || k.site != nil) && p.leaving() && p.flags.minNodes > 0 {
 			_, most := k.unpaid(p)
 			tokens += max(most, 0)
 		}
@@ -229,7 +252,7 @@ func (c *cluster) auditTimed(reader *process) (dropped int) {
 				c.failOn(k, "%s has charged %d tokens more than it owed", p.id, -most)
 			}
 			if p.machine.process == p && least > 0 {
-				c.logf("%s: %d tokens that %s owed do not count", k.key, least, p.id)
+				c.logf("%s: %d tokens that %s owed do not count", k.label(), least, p.id)
 				dropped += int(least) // each costs one token
 			}
 		}

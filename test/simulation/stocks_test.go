@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"strconv"
 	"sync"
@@ -14,6 +15,9 @@ import (
 
 // stockSize is the burst of each stockLimit. None of them refills a token during a run.
 const stockSize = 60
+
+// pauseCost stands for a pause among the costs of a stockKind.
+const pauseCost = math.MinInt64
 
 // A stockKind is a kind of limit, with the costs that change the verdict of its keys.
 type stockKind struct {
@@ -29,6 +33,8 @@ var stockKinds = []stockKind{
 	// A locked key has all of its tokens but one, so only the lock denies it.
 	{"locked-window", "window: 60/1h, lockout: 1h", []int64{1, stockSize}, []int64{bucket.Unlock}},
 	{"locked-quota", "quota: 60/month, lockout: 1h", []int64{1, stockSize}, []int64{bucket.Unlock, bucket.Reset}},
+	{"paused-rate", "rate: 1/h, burst: 60, max_pause: 1h", []int64{pauseCost}, []int64{bucket.Unlock, bucket.Reset}},
+	{"paused-quota", "quota: 60/month, max_pause: 1h", []int64{1, pauseCost}, []int64{bucket.Unlock}},
 }
 
 // A stockLimit is a stockKind with a failure policy.
@@ -38,6 +44,9 @@ type stockLimit struct {
 }
 
 func (l stockLimit) String() string { return l.name + "-" + l.policy }
+
+// companion names a limit that is colocated with this one, and denies nothing.
+func (l stockLimit) companion() string { return "beside-" + l.String() }
 
 // A purpose says what the test does with a key.
 type purpose string
@@ -83,6 +92,9 @@ type stock struct {
 func (s *stock) String() string { return fmt.Sprintf("%s/%s (%s)", s.limit, s.key, s.purpose) }
 
 func (s *stock) check(cost int64) node.Check {
+	if cost == pauseCost {
+		return node.Check{Limit: s.limit.String(), Key: s.key, Pause: time.Hour}
+	}
 	return node.Check{Limit: s.limit.String(), Key: s.key, Cost: cost}
 }
 
@@ -136,6 +148,7 @@ func (c *cluster) addLimit(name, fields string) {
 func (c *cluster) prepareStocks() (all []*stock) {
 	for _, l := range stockLimits() {
 		c.addLimit(l.String(), l.fields+", on_failure: "+l.policy)
+		c.addLimit(l.companion(), "rate: 1000/s, on_failure: allow, colocate_with: "+l.String())
 	}
 	var checks []node.Check
 	for _, s := range stockKeys() {

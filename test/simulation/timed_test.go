@@ -54,6 +54,7 @@ type timedKey struct {
 	*timedLimit
 	key       string
 	partition int
+	site      *site // nil unless its limit belongs to a family
 	requests  []*request
 	facts     []*fact   // in the order of their decisions
 	holds     []*ruling // takes that wait for the verdict of their check
@@ -62,11 +63,14 @@ type timedKey struct {
 
 // A timeline is the state of the audits of timedLimits. Apart from its queue, only the goroutine of the test uses it.
 type timeline struct {
-	rand     *rand.Rand // its own, so that these calls do not change the faults of a seed
-	layers   *rand.Rand // the same for bans and grants
-	keys     []*timedKey
-	requests []*request
-	editing  bool
+	rand      *rand.Rand  // its own, so that these calls do not change the faults of a seed
+	layers    *rand.Rand  // the same for bans and grants
+	colocated *rand.Rand  // and for the calls of sites
+	keys      []*timedKey // first one for each partition, then those of the sites
+	sites     []*site
+	released  map[bucket.LeaseID]bool // a store has got the release of these slots
+	requests  []*request
+	editing   bool
 	conditions
 
 	mu    sync.Mutex // guards queue; held during a decision, so that the queue has their order
@@ -78,7 +82,19 @@ func newTimeline(seed uint64) *timeline {
 	for _, k := range timedKeys() {
 		l.keys = append(l.keys, &k)
 	}
+	l.colocated, l.released = rand.New(rand.NewPCG(seed, 3)), map[bucket.LeaseID]bool{}
+	l.addSites()
 	return l
+}
+
+// keyOf returns the timedKey of a take, or nil. Any goroutine may call it.
+func (l *timeline) keyOf(t *bucket.Take) *timedKey {
+	for _, k := range l.keys {
+		if k.partition == t.Partition && k.name == t.Name && k.key == t.Key {
+			return k
+		}
+	}
+	return nil
 }
 
 // timedKeys has one key in each partition.

@@ -118,7 +118,8 @@ func (t *trial) askSeveral(p *process, first, second verdict) {
 	}
 }
 
-// ask starts a check that takes a token of each key. Some callers set a deadline, as Envoy does.
+// ask starts a check that takes a token of each key. Some callers set a deadline, as Envoy does. Some add a
+// colocated limit to their only key. That is one round trip too, so it is held to the rules for a single limit.
 func (t *trial) ask(p *process, stocks ...*stock) {
 	if slices.Contains(stocks, nil) {
 		return
@@ -134,6 +135,9 @@ func (t *trial) ask(p *process, stocks ...*stock) {
 		if s.purpose == lastToken && s.verdict == mustAllow {
 			s.verdict = unsure
 		}
+	}
+	if s := stocks[0]; len(stocks) == 1 && t.timed.colocated.IntN(4) == 0 {
+		checks = append([]node.Check{{Limit: s.limit.companion(), Key: s.key, Cost: 1, Joint: true}}, checks...)
 	}
 	call := func() []node.Answer {
 		if !q.deadline {

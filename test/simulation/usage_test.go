@@ -14,6 +14,8 @@ type span struct{ least, most time.Duration }
 
 func (s span) has(d time.Duration) bool { return s.least <= d && d <= s.most }
 
+func (s span) atLeast(o span) span { return span{max(s.least, o.least), max(s.most, o.most)} }
+
 const unbounded = time.Duration(math.MaxInt64 / 2)
 
 // drift returns by how much a fact may have been prolonged at a ruling. A copy counts from its arrival, so each transfer
@@ -31,6 +33,19 @@ func (c *cluster) usage(k *timedKey, r *ruling) (used span) {
 	}
 	used.most += time.Duration(c.deposited(k)) * perToken(r.limit)
 	return used
+}
+
+// unavailable bounds how much of a rate a ruling cannot have, however little is used: what a pause withholds, and what would
+// overflow the bucket before a joint start. The second keeps the start times within the rate (I2).
+func (c *cluster) unavailable(k *timedKey, r *ruling) (byPause, inAll span) {
+	if !isRate(r.limit) {
+		return span{}, span{}
+	}
+	byPause = c.withheld(k, r)
+	if r.waitsJointly {
+		return byPause, byPause.atLeast(span{r.Wait, r.Wait})
+	}
+	return byPause, byPause
 }
 
 // hits bounds the hits in a window or the tokens of a quota, and the time until the last hit expires.
@@ -59,7 +74,10 @@ func (c *cluster) debt(k *timedKey, r *ruling) (debt span) {
 			continue
 		}
 		later += time.Duration(f.take.Cost) * perToken(f.limit)
-		debt.most = max(debt.most, later-r.at.Sub(f.at)+f.drift(r))
+		debt.most = max(debt.most, later+f.skipped-r.at.Sub(f.at)+f.drift(r))
+		if f.unmerged { // a merge adds all that its writer has used up
+			later += f.skipped
+		}
 		switch wait := f.at.Add(f.Wait).Sub(r.at); {
 		case !c.due(k, f, r) || k.resetElsewhere(f):
 		case f.take.Version == newest:
@@ -85,13 +103,20 @@ func (c *cluster) auditUsage(k *timedKey, r *ruling, used span, wasLocked bool) 
 	if op := r.take.Op(); op != bucket.OpTake && op != bucket.OpPeek || wasLocked {
 		return
 	}
-	token, maxWait := perToken(r.limit), min(r.take.MaxWait, r.limit.Options().MaxWait)
+	token, maxWait := perToken(r.limit), min(r.maxWait, r.limit.Options().MaxWait)
 	cost, burst := time.Duration(r.asks())*token, time.Duration(r.Burst)*token
+	byPause, inAll := c.unavailable(k, r)
+	used = used.atLeast(byPause)
 	wait := span{max(used.least+cost-burst, 0), max(used.most+cost-burst, 0)}
+	r.ownWait = wait
+	if r.waitsJointly && r.Allowed { // see auditJointWait
+		wait.most = maxWait
+	}
+	used = used.atLeast(inAll)
 	c.sum.waits.Add(count(r.takes() && r.Wait > 0))
 	switch {
 	case cost == 0:
-	case r.Allowed && (cost > burst || r.Wait > r.take.MaxWait || !wait.has(r.Wait)):
+	case r.Allowed && (cost > burst || r.Wait > r.maxWait || !wait.has(r.Wait)):
 		c.failOn(k, "request %s is allowed after %v, with %d to %d of %d used", r.take.Plan, r.Wait, used.least, used.most, burst)
 	case !r.Allowed && cost <= burst && wait.most <= maxWait:
 		c.failOn(k, "request %s is denied with at most %d of %d used", r.take.Plan, used.most, burst)
@@ -124,15 +149,27 @@ func (c *cluster) fullAfter(k *timedKey, r *ruling, used span) span {
 // enterUsage adds the hits or the reservation of a ruling that has found so much used.
 func (c *cluster) enterUsage(k *timedKey, r *ruling, used span) {
 	switch op := r.take.Op(); {
+	case op == bucket.OpRefund && k.site != nil:
+		k.enterRollback()
 	case op == bucket.OpRefund:
 		c.enterRefund(k, r, used)
-	case !r.takes() && op != bucket.OpCharge || r.take.Cost == 0:
+	case !r.takes() && op != bucket.OpCharge || r.take.Cost == 0 || r.withheld:
 	case isRate(r.limit):
-		debt := used.least + time.Duration(r.take.Cost)*perToken(r.limit)
-		if r.Wait > 0 { // the bucket is empty at its start time
+		var unavailable span
+		if r.takes() {
+			_, unavailable = c.unavailable(k, r)
+		} else if r.LockedFor == 0 { // after a pause, a charge uses the tokens that have refilled since
+			unavailable = c.withheld(k, r)
+		}
+		debt := max(used.least, unavailable.least) + time.Duration(r.take.Cost)*perToken(r.limit)
+		if op == bucket.OpCharge { // it ends at the deepest debt
+			debt = min(debt, max(used.least, 2*r.limit.FillTime()+r.limit.Options().MaxWait))
+		}
+		if r.Wait > 0 && !r.waitsJointly { // the bucket is empty at its start time
 			debt = r.limit.FillTime() + r.Wait
 		}
-		k.add(r, reservation).full = r.at.Add(debt)
+		f := k.add(r, reservation)
+		f.full, f.skipped, f.unmerged = r.at.Add(debt), unavailable.most, c.timed.state != calm
 	default:
 		ids := slices.DeleteFunc(hitIDs(r.after), func(id string) bool {
 			return strings.Contains(string(r.before.Leases), id) || slices.ContainsFunc(k.facts, func(f *fact) bool { return f.id == id })
@@ -152,6 +189,14 @@ func hitIDs(st bucket.State) (ids []string) {
 		ids = append(ids, string(st.Leases[i*len(st.Leases)/st.Leases.Len():][:len(bucket.LeaseID{})]))
 	}
 	return ids
+}
+
+// enterRollback enters the refund of a check of colocated limits that a failure policy has denied. It may end any usage of
+// the key, since a node sends the sum of what it owes.
+func (k *timedKey) enterRollback() {
+	for _, f := range k.facts {
+		f.undone = f.undone || !f.isLock()
+	}
 }
 
 // enterRefund ends the hits that the withdrawal of a check of several limits has removed, up to its cost.

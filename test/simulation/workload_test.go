@@ -38,8 +38,14 @@ func (c *cluster) call() {
 	if c.rand.IntN(2) == 0 {
 		c.callBilled()
 	}
-	if c.skew == 0 && c.timed.rand.IntN(2) == 0 {
+	if c.skew > 0 {
+		return
+	}
+	switch share := c.timed.rand.IntN(20); {
+	case share < 8:
 		c.callTimed()
+	case share < 11:
+		c.callColocated()
 	}
 }
 
