@@ -146,7 +146,7 @@ func (n *Node) markDegraded(b *batch, g *group, i int) undecidedTake {
 		Policy:     rule.OnFailure,
 		Billed:     keepsUsage(t.Limit),
 		RedisReady: n.config.Redis != nil,
-		Sent:       mayHaveArrived(o.Err),
+		Sent:       mayHaveArrived(o.Err) || g.resentAfterLoss[i], // o.Err is only that of the last attempt
 		FailedOver: o.Err == nil && t.Repeat,
 		Overloaded: o.Err == errTimeout,
 		Lasting:    n.isLastingFailure(o.Err),
