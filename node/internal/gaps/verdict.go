@@ -28,6 +28,10 @@ const Patience = 4 * time.Second
 // OverdueAfter is the age from which an owed operation is Status.Overdue. The run may end a heartbeat later.
 const OverdueAfter = 1500 * time.Millisecond
 
+// savedStatusLag is how old the status on a node's disk can be at its crash: it is renewed four times a second, and saved
+// once a second. If no other node has witnessed the crash, that status is the last one.
+const savedStatusLag = int64(1250 * time.Millisecond)
+
 // A gap is an interval with the name of its cause, which is the same on all nodes.
 type gap struct {
 	usage.Interval
@@ -162,8 +166,12 @@ func (r *Register) lossOf(x *run) (_ usage.Reason, from int64) {
 
 // leftDebts reports whether a run that is gone still owed operations that no crash accounts for.
 func (r *Register) leftDebts(x *run) bool {
+	oldest := int64(OverdueAfter)
+	if !x.witnessed() {
+		oldest = lag - savedStatusLag
+	}
 	return x.Overdue || slices.ContainsFunc(x.Doubts, func(d Doubt) bool {
-		diedWithIt := !x.Stopped && d.Age <= int64(OverdueAfter)
+		diedWithIt := !x.Stopped && d.Age <= oldest
 		return !diedWithIt && !r.wasInFlight(d)
 	})
 }
