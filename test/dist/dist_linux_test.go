@@ -115,10 +115,6 @@ func TestExamples(t *testing.T) {
 func TestGoClientIsAdded(t *testing.T) {
 	long.Only(t)
 	dir, top := t.TempDir(), sourceTree(t)
-	for _, b := range manual.Blocks(t, filepath.Join(top, "docs/recipes.md")) {
-		if b.Language == "go" {
-			must(t, os.WriteFile(filepath.Join(dir, "main.go"), []byte(b.Text), 0o644))
-		}
-	}
+	must(t, os.CopyFS(dir, os.DirFS(filepath.Join(top, "docs/recipes/orders"))))
 	run(t, "sh", "-ec", `cd "$0"; CLONE=$1; go mod init example.com/worker`+"\n"+manual.Command(t, filepath.Join(top, "README.md"), "go mod")+"go build", dir, top)
 }

@@ -59,8 +59,8 @@ func llmBudget(t *testing.T, p packages.Project) {
 	blocks := examples(t, "LLM budget")
 	// Nothing refills during the test.
 	term := projectTerminal(t, p, strings.NewReplacer("60/m", "1/h", "/day", "/876000h").Replace(blocks[0]))
-	term.saveProgram(t, "budget.py", blocks[1])
-	term.saveProgram(t, "budget.mjs", blocks[2]+llmCallsInNode)
+	term.saveProgram(t, "budget.py", program(t, "budget.py"))
+	term.saveProgram(t, "budget.mjs", program(t, "budget.mjs")+llmCallsInNode)
 	term.save(t, "calls.py", llmCallsInPython)
 	const want = `exact 1 500 2
 less 2 700 2

@@ -46,10 +46,10 @@ func login(t *testing.T, p packages.Project) {
 	blocks := examples(t, "Login protection")
 	term := projectTerminal(t, p, blocks[0])
 	term.save(t, "accounts.py", accounts)
-	term.saveProgram(t, "login.py", blocks[1])
+	term.saveProgram(t, "login.py", program(t, "login.py"))
 	var addr string
 	for i, command := range []string{"node app.cjs", "python3 -m flask --app login run --port 3000"} {
-		addr = term.serve(t, command, expressBefore+blocks[2]+expressAfter)
+		addr = term.serve(t, command, expressBefore+blocks[1]+expressAfter)
 		user, from := []string{"bob", "alice"}[i], func(host int) string { return fmt.Sprintf("127.0.%d.%d", 42+i, host) }
 
 		var story []string
@@ -81,7 +81,7 @@ func login(t *testing.T, p packages.Project) {
 			t.Errorf("%s: after guesses for 20 accounts, their address got %s and another %s", command, there, elsewhere)
 		}
 	}
-	show, unlock, _ := strings.Cut(blocks[3], "\n")
+	show, unlock, _ := strings.Cut(blocks[2], "\n")
 	if shown, reset := string(term.run(t, show)), string(term.run(t, unlock)); !strings.Contains(shown, "locked out, unlocks") || strings.Contains(reset, "locked") {
 		t.Errorf("key show printed %q and key unlock %q, expected a lock only before the second", shown, reset)
 	}

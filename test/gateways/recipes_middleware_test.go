@@ -21,16 +21,15 @@ func saasMiddleware(t *testing.T, p packages.Project) {
 	term := projectTerminal(t, p, strings.ReplaceAll(examples(t, "SaaS plans")[0], "/s", "/24h"))
 	term.run(t, "tokenring limits set default --rate 1/h --burst 10")
 	end := time.Now().UTC().AddDate(0, 0, 14)
-	day := fmt.Sprint(": ", end.Day(), " }")
-	python, express := examples(t, "Python middleware"), examples(t, "Node.js middleware")[0]
-	term.save(t, "plans.py", replaced(t, python[0], ": 17}", day))
-	term.saveProgram(t, "flask_app.py", python[1])
-	term.saveProgram(t, "fastapi_app.py", python[2])
+	express := replaced(t, program(t, "express_app.cjs"), "billingDay: 17", fmt.Sprint("billingDay: ", end.Day()))
+	term.save(t, "plans.py", replaced(t, program(t, "plans.py"), "billing_day=17", fmt.Sprint("billing_day=", end.Day())))
+	term.saveProgram(t, "flask_app.py", program(t, "flask_app.py"))
+	term.saveProgram(t, "fastapi_app.py", program(t, "fastapi_app.py"))
 
 	for i, command := range []string{
 		"python3 -m flask --app flask_app run --port 3000", "python3 -m uvicorn fastapi_app:app --port 3000", "node app.cjs",
 	} {
-		addr := term.serve(t, command, replaced(t, express, ": 17 }", day))
+		addr := term.serve(t, command, express)
 		allowed := func(header string) (count int) {
 			for range 30 {
 				if sendRaw(t, fmt.Sprint("127.0.40.", i+1), addr, "GET /", header).Status == http.StatusOK {

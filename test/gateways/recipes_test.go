@@ -18,20 +18,19 @@ import (
 // recipes lists each heading of docs/recipes.md that has code blocks, with the number of blocks that its test
 // runs. To add a recipe, write its section, add it here, and write a test that calls examples.
 var recipes = map[string]int{
-	"Limits per route and method":   1,
-	"nginx":                         3,
-	"Caddy":                         2,
-	"Login protection":              4,
-	"Workers under a vendor's rate": 1,
-	"Wait in a shell script":        1,
-	"Wait over HTTP":                1,
-	"Wait in Go":                    1,
-	"Wait at a gateway":             2,
-	"SaaS plans":                    6,
-	"Quota notices":                 1,
-	"LLM budget":                    3,
-	"Python middleware":             3,
-	"Node.js middleware":            1,
+	"Limits per route and method":         1,
+	"nginx":                               3,
+	"Caddy":                               2,
+	"Login protection":                    3,
+	"Growing lockouts":                    1,
+	"Workers under a vendor's rate":       1,
+	"Wait in a shell script":              1,
+	"Wait at a gateway":                   1,
+	"Workers under a vendor's two limits": 2, // test/vendor_recipe_test.go
+	"Priorities":                          1,
+	"SaaS plans":                          6,
+	"Quota notices":                       1,
+	"LLM budget":                          1,
 }
 
 // recipeBlocks returns the code blocks of docs/recipes.md by the heading above them.
@@ -54,6 +53,15 @@ func examples(t *testing.T, heading string) []string {
 		t.Fatalf("docs/recipes.md has %d code blocks under %q, and the tests run %d", len(blocks), heading, recipes[heading])
 	}
 	return blocks
+}
+
+// program returns a file in docs/recipes, which the page must link to.
+func program(t *testing.T, name string) string {
+	t.Helper()
+	if !strings.Contains(readDoc(t, "recipes.md"), "](recipes/"+name+")") {
+		t.Fatalf("docs/recipes.md has no link to recipes/%s", name)
+	}
+	return readDoc(t, "recipes/"+name)
 }
 
 // replaced returns an example with a change, and ends the test if the example no longer has the text to change.

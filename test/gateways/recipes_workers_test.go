@@ -31,10 +31,9 @@ func newVendor(t *testing.T, moreFields string) vendor {
 	return vendor{startRecorder(t), newTerminal(t, limits+moreFields)}
 }
 
-// example returns the last code block under a heading, with the address of this vendor.
-func (v vendor) example(t *testing.T, heading string) string {
-	blocks := examples(t, heading)
-	return replaced(t, blocks[len(blocks)-1], "https://vendor.example", "http://"+v.addr)
+// calledBy returns an example with the address of this vendor.
+func (v vendor) calledBy(t *testing.T, example string) string {
+	return replaced(t, example, "https://vendor.example", "http://"+v.addr)
 }
 
 // wantPaced expects five requests from work, each no earlier than its turn. It takes the first turn itself, which shows
@@ -67,14 +66,14 @@ func TestRecipeWaitInAShellScript(t *testing.T) {
 	server{program: "curl"}.need(t)
 	t.Parallel()
 	v := newVendor(t, "")
-	v.wantPaced(t, func() { v.term.run(t, v.example(t, "Wait in a shell script")) })
+	v.wantPaced(t, func() { v.term.run(t, v.calledBy(t, examples(t, "Wait in a shell script")[0])) })
 }
 
 func TestRecipeWaitOverHTTP(t *testing.T) {
 	t.Parallel()
 	v := newVendor(t, "")
 	v.term.env = packages.Linked(t, v.term.dir).Env
-	v.term.saveProgram(t, "worker.py", v.example(t, "Wait over HTTP"))
+	v.term.saveProgram(t, "worker.py", v.calledBy(t, program(t, "orders.py")))
 	v.wantPaced(t, func() { v.term.run(t, "python3 worker.py") })
 
 	// With a queue that is always too long, the worker sleeps for the retry time. It gives up if no token will come.
@@ -92,7 +91,7 @@ func TestRecipeWaitInGo(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
 	v := newVendor(t, "")
-	v.term.save(t, "main.go", replaced(t, v.example(t, "Wait in Go"), "127.0.0.1:8081", v.term.node.GRPC))
+	v.term.save(t, "main.go", replaced(t, v.calledBy(t, program(t, "orders/main.go")), "127.0.0.1:8081", v.term.node.GRPC))
 	module, err := os.Getwd()
 	if err != nil {
 		t.Fatal(err)
@@ -107,8 +106,8 @@ func TestRecipeWaitAtAGateway(t *testing.T) {
 	t.Parallel()
 	v, addr := newVendor(t, examples(t, "Wait at a gateway")[0]), harness.FreeAddr(t)
 	_, port, _ := net.SplitHostPort(addr)
-	path := v.term.save(t, "Caddyfile", replaced(t, v.example(t, "Wait at a gateway"), ":8000", ":"+port))
-	run(t, v.term.dir, caddy.path(), []string{"run", "--config", path})
+	path := v.term.save(t, "vendor.Caddyfile", replaced(t, v.calledBy(t, program(t, "vendor.Caddyfile")), ":8000", ":"+port))
+	run(t, v.term.dir, caddy.path(), []string{"run", "--config", path, "--adapter", "caddyfile"})
 	waitListening(t, caddy.program, addr)
 	v.wantPaced(t, func() {
 		var workers sync.WaitGroup
