@@ -151,6 +151,8 @@ func (c *cluster) enterUsage(k *timedKey, r *ruling, used span) {
 	switch op := r.take.Op(); {
 	case op == bucket.OpRefund && k.site != nil:
 		k.enterRollback()
+	case op == bucket.OpRefund && r.limit.IsQuota():
+		c.enterCancellation(k, r)
 	case op == bucket.OpRefund:
 		c.enterRefund(k, r, used)
 	case !r.takes() && op != bucket.OpCharge || r.take.Cost == 0 || r.withheld:
@@ -196,6 +198,26 @@ func hitIDs(st bucket.State) (ids []string) {
 func (k *timedKey) enterRollback() {
 	for _, f := range k.facts {
 		f.undone = f.undone || !f.isLock()
+	}
+}
+
+// enterCancellation enters the refund of a quota's takes whose responses were late, and whose checks were denied without them.
+// A node sends the sum of such refunds, so it may end the tokens of any of these takes, but never more than they have taken.
+func (c *cluster) enterCancellation(k *timedKey, r *ruling) {
+	var taken int64
+	for _, q := range c.timed.requests {
+		if q.key != k || !q.response.Degraded || q.response.Allowed {
+			continue
+		}
+		for _, f := range k.facts {
+			if f.what == hit && slices.Contains(q.rulings, f.ruling) {
+				f.undone = true
+				taken++
+			}
+		}
+	}
+	if -r.take.Cost > taken {
+		c.failOn(k, "request %s refunds %d tokens, but denied checks have taken only %d", r.take.Plan, -r.take.Cost, taken)
 	}
 }
 
