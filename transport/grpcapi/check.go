@@ -31,15 +31,14 @@ func (s *Server) check(
 }
 
 // checkBatch answers a call of CheckBatch.
-func (s *Server) checkBatch(
-	ctx context.Context, waited time.Duration, m *tokenringv1.CheckBatchRequest,
-) (*tokenringv1.CheckBatchResponse, error) {
+func (s *Server) checkBatch(ctx context.Context, waited time.Duration, m *batchRequest) (*batchResponse, error) {
 	client, err := s.client(ctx)
 	if err != nil {
 		return nil, err
 	}
-	res := &tokenringv1.CheckBatchResponse{Results: s.decide(ctx, waited, client, m.GetChecks())}
-	shrink(res)
+	res := &batchResponse{memory: m.memory}
+	res.Results = s.decideInto(ctx, waited, client, m.GetChecks(), m.newResponses())
+	shrink(&res.CheckBatchResponse)
 	return res, nil
 }
 
@@ -77,8 +76,15 @@ func (s *Server) Decide(ctx context.Context, checks []*tokenringv1.CheckRequest)
 // decide decides checks together and returns an answer or an error for each, in order.
 func (s *Server) decide(
 	ctx context.Context, waited time.Duration, client identity.Client, checks []*tokenringv1.CheckRequest,
+) []*tokenringv1.CheckResponse {
+	return s.decideInto(ctx, waited, client, checks, make([]tokenringv1.CheckResponse, len(checks)))
+}
+
+// decideInto is decide with an empty message for the response to each check.
+func (s *Server) decideInto(
+	ctx context.Context, waited time.Duration, client identity.Client, checks []*tokenringv1.CheckRequest, messages []tokenringv1.CheckResponse,
 ) (results []*tokenringv1.CheckResponse) {
-	messages, results := make([]tokenringv1.CheckResponse, len(checks)), make([]*tokenringv1.CheckResponse, len(checks))
+	results = make([]*tokenringv1.CheckResponse, len(checks))
 	defer s.gate.Recover(func(e *request.Error) { // streams decide in goroutines of their own
 		s.tracer.Span(ctx).Fail(e)
 		for i, m := range checks {

@@ -43,10 +43,17 @@ func (s *Server) receive(ctx context.Context, recv func(any) error, message any)
 	return in.turn, nil
 }
 
-// messages is the codec of the server: codec.Proto with special cases for incoming and the messages of a guest.
+// messages is the codec of the server: codec.Proto with special cases for incoming, batchResponse and the messages of a guest.
 type messages struct {
 	codec.Proto
 	guest *Guest
+}
+
+func (c messages) Marshal(v any) (mem.BufferSlice, error) {
+	if r, ok := v.(*batchResponse); ok {
+		defer r.memory.release()
+	}
+	return c.Proto.Marshal(v)
 }
 
 func (c messages) Unmarshal(data mem.BufferSlice, v any) error {
@@ -77,7 +84,10 @@ func (c messages) unmarshalOther(data mem.BufferSlice, v any) error {
 // unmarshal refuses a batch with too many checks before it decodes it: an empty check has two bytes in a
 // message, but takes a hundred in memory.
 func (c messages) unmarshal(data mem.BufferSlice, v any) error {
-	if _, ok := v.(*tokenringv1.CheckBatchRequest); ok && data.Len() > 2*request.MaxChecks {
+	_, isBatch := v.(interface {
+		GetChecks() []*tokenringv1.CheckRequest
+	})
+	if isBatch && data.Len() > 2*request.MaxChecks {
 		buffer := data.MaterializeToBuffer(mem.DefaultBufferPool())
 		defer buffer.Free()
 		count, err := countFields(buffer.ReadOnlyData())

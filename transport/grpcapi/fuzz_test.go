@@ -60,6 +60,14 @@ func FuzzBatch(f *testing.F) {
 			t.Errorf("%d checks are accepted", len(batch.GetChecks()))
 		}
 		wantAsLibrary(t, data, batch)
+		// Each input gets the memory of an earlier one, so this also finds what is left over in it.
+		reused := new(batchRequest)
+		if c.unmarshal(mem.BufferSlice{mem.SliceBuffer(data)}, reused) == nil {
+			wantAsLibrary(t, data, &reused.CheckBatchRequest)
+			reused.memory.release()
+		} else if proto.Unmarshal(data, new(tokenringv1.CheckBatchRequest)) == nil {
+			t.Errorf("%q is refused for a call of CheckBatch", data)
+		}
 		for _, m := range batch.GetChecks() {
 			checks, err := new(requestOf(m)).Append(nil, identity.Client{Trusted: true})
 			if err != nil && (len(checks) > 0 || request.AsError(err).Message == "") {
