@@ -54,6 +54,21 @@ func (p *prefetch) readEntries() {
 		}
 	}
 	runtime.KeepAlive(sum) // or the compiler would remove the reads
+	p.readLongKeys()
+}
+
+// readLongKeys reads the keys that are not stored in their buckets, as those of Envoy's descriptors and all digests. Each
+// is two more cache misses away.
+func (p *prefetch) readLongKeys() {
+	var sum byte
+	for i, sh := range p.shards[:p.n] {
+		if at := p.at[i]; at < uint32(len(sh.entries)) {
+			if key := sh.entries[at].LongKey(); key != "" {
+				sum += key[0]
+			}
+		}
+	}
+	runtime.KeepAlive(sum)
 }
 
 func (p *prefetch) unlock() {
