@@ -301,6 +301,37 @@ func TestOneWait(t *testing.T) {
 	})
 }
 
+// Each of the three nodes has a share of one token in three seconds, with bursts of 4 tokens and 1 request.
+func TestWaitWithoutAnOwnerKeepsBothShares(t *testing.T) {
+	costing := func(tokens int64) []Check {
+		checks := waitingFor(jointly("k", 1, "tokens", "requests"))
+		checks[0].Cost = tokens
+		return checks
+	}
+	wantWaits := func(c *trio, checks []Check, seconds ...int) {
+		c.Helper()
+		for _, want := range seconds {
+			if a := c.check(checks...); !a.Allowed || !a.Degraded || a.Wait.Round(time.Second) != time.Duration(want)*time.Second {
+				c.Errorf("%+v, want a wait of %d s", a, want)
+			}
+		}
+	}
+	withColocation(t, func(c *trio) {
+		c.peers.set("b", failing(ErrDown))
+		wantWaits(c, costing(4), 0, 12, 24)
+		wantWaits(c, costing(0), 27, 30) // the requests go on after the last start
+		c.want(false, costing(0)...)     // beyond the max_wait of requests
+	})
+	withColocation(t, func(c *trio) {
+		c.peers.set("b", failing(ErrDown))
+		wantWaits(c, costing(7), 0, 21) // more than the share's burst
+	})
+	withColocation(t, func(c *trio) {
+		c.peers.set("b", failing(ErrDown))
+		wantWaits(c, costing(7)[:1], 0, 21, 42)
+	})
+}
+
 func TestWaitsThatAreRefused(t *testing.T) {
 	refused := func(t *testing.T, n *Node, reason string, checks []Check) {
 		t.Helper()

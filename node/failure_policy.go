@@ -29,16 +29,24 @@ type undecidedTake struct {
 // applies to the policy "redis".
 func (n *Node) applyPolicies(ctx context.Context, b *batch, g *group, positions []int, deadline time.Time) {
 	revocable := n.revocableTakes(b, g) // before markDegraded remembers what the replica has denied
-	var forRedis []undecidedTake
-	for _, i := range positions {
+	var forRedis, waiting []undecidedTake
+	for k, i := range positions {
 		if err := callerError(ctx, b, &g.outs[i]); err != nil {
 			b.answers[g.positions[i]].Err = err
 			continue
 		}
 		u := n.markDegraded(b, g, i)
-		if d := fallback.Decide(u.Case); d.By == fallback.Redis {
+		switch d := fallback.Decide(u.Case); {
+		case u.Waits && b.checks[g.positions[i]].inOneStep:
+			waiting = append(waiting, u)
+			continues := u.take.Linked && k+1 < len(positions) && positions[k+1] == i+1
+			if !continues {
+				n.decideJointWait(waiting)
+				waiting = nil
+			}
+		case d.By == fallback.Redis:
 			forRedis = append(forRedis, u)
-		} else {
+		default:
 			n.decideLocally(&u, d)
 		}
 	}
@@ -187,13 +195,43 @@ func (n *Node) decideLocally(u *undecidedTake, d fallback.Decision) {
 		v = fallback.Verdict{Allowed: share.Allowed, Shared: share.Allowed}
 		wait = share.Wait
 	case fallback.Pace:
-		share := n.takeFromShare(u)
+		share := n.localShare.Reserve([]*bucket.Take{u.take}, n.shareDivision(), true)[0]
 		v.Shared, wait = share.Allowed, share.Wait
 		if !share.Allowed {
 			wait = u.take.MaxWait
 		}
 	}
 	n.writeVerdict(u, d, v, wait)
+}
+
+// decideJointWait answers the parts of a check that waits for several limits. They reserve one start in this node's shares,
+// since separate reservations would bunch up the starts under all limits but the slowest. Redis cannot do that, so it is not
+// asked. If a share's queue is full, the check is denied, as the owner would deny it.
+func (n *Node) decideJointWait(parts []undecidedTake) {
+	decisions := make([]fallback.Decision, len(parts))
+	var takes []*bucket.Take
+	denied, failsOpen := false, true
+	for i := range parts {
+		u := &parts[i]
+		u.RedisReady = false
+		decisions[i] = fallback.Decide(u.Case)
+		denied = denied || (decisions[i].By == fallback.Deny && !u.take.Shadow)
+		failsOpen = failsOpen && decisions[i].By != fallback.Share
+		takes = append(takes, u.take)
+	}
+	var outs []bucket.Outcome
+	if !denied {
+		outs = n.localShare.Reserve(takes, n.shareDivision(), failsOpen)
+	}
+	for i, d := range decisions {
+		v := fallback.Verdict{Allowed: d.By != fallback.Deny}
+		var wait time.Duration
+		if !denied && v.Allowed {
+			v = fallback.Verdict{Allowed: outs[i].Allowed, Shared: outs[i].Allowed && !outs[i].Withheld}
+			wait = outs[i].Wait
+		}
+		n.writeVerdict(&parts[i], d, v, wait)
+	}
 }
 
 // takeFromShare decides a check by this node's share of its limit: the limit divided by the number of nodes. If Redis

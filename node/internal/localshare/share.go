@@ -20,14 +20,40 @@ type Division struct {
 // New returns a share that keeps its buckets in a store.
 func New(buckets *bucket.Store) *Share { return &Share{buckets} }
 
-// Take applies a take to the share. A share can deny what the limit would allow, so it locks no key.
+// Take applies a take to the share.
 func (s *Share) Take(of *bucket.Take, among Division) bucket.Decision {
+	return s.buckets.Take(new(shareOf(of, among))).Decision
+}
+
+// shareOf returns a take for the share of its limit. A share can deny what the limit would allow, so it locks no key.
+func shareOf(of *bucket.Take, among Division) bucket.Take {
 	t := *of
 	t.Limit, t.Version = t.Limit.WithoutLockout().Share(among.Nodes), among.Version
 	t.Since = 0 // it belongs to the other version
 	// No report reads these buckets. The day is valid already.
 	t.Limit, _ = t.Limit.WithBilling(bucket.Billing{AnchorDay: t.Limit.Billing().AnchorDay})
-	return s.buckets.Take(&t).Decision
+	return t
+}
+
+// Reserve applies the takes of one check that waits, together: see [bucket.Store.TakeAll]. With overdraw, a cost above the
+// share's burst waits for a full burst, and leaves the rest as a debt for the next callers to wait for.
+func (s *Share) Reserve(of []*bucket.Take, among Division, overdraw bool) []bucket.Outcome {
+	takes, outs := make([]bucket.Take, len(of)), make([]bucket.Outcome, len(of))
+	for i := range of {
+		takes[i] = shareOf(of[i], among)
+		if t := &takes[i]; overdraw {
+			t.Cost = min(t.Cost, t.Limit.Burst())
+			t.DryCost = min(t.DryCost, t.Limit.Burst())
+		}
+	}
+	s.buckets.TakeAll(takes, outs)
+	for i, t := range takes {
+		if rest := of[i].Cost - t.Cost; rest > 0 && outs[i].Allowed && !outs[i].Withheld {
+			t.Cost, t.Charge = rest, true
+			s.buckets.Take(&t)
+		}
+	}
+	return outs
 }
 
 // Paused reports whether the key of a take has a pause that this node has yet to deliver to its owner.
