@@ -11,7 +11,7 @@ WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 # The Makefile explains these flags.
-ARG FLAGS="-trimpath -tags=grpcnotrace,nethttpomithttp2 -gcflags=github.com/hashicorp/...=-l -gcflags=github.com/miekg/...=-l -gcflags=github.com/tokenring/tokenring/cmd/...=-l -gcflags=github.com/tokenring/tokenring/transport/admin=-l"
+ARG FLAGS="-trimpath -tags=grpcnotrace,nethttpomithttp2 -gcflags=github.com/hashicorp/...=-l -gcflags=github.com/miekg/...=-l -gcflags=github.com/tokenring/tokenring/cmd/...=-l -gcflags=github.com/tokenring/tokenring/transport/admin=-l -gcflags=github.com/tokenring/tokenring/transport/embedded/...=-l"
 # The largest dependencies take most of a build, so they are compiled in a layer too.
 RUN CGO_ENABLED=0 go build $FLAGS github.com/redis/go-redis/v9 github.com/valyala/fasthttp github.com/hashicorp/memberlist \
     github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3 github.com/prometheus/client_golang/prometheus/promhttp \

@@ -8,9 +8,10 @@ export CGO_ENABLED = 0
 # The first tag leaves out the trace pages of gRPC, whose templates would keep 15 MB of unused methods in the binary.
 # The second leaves out the HTTP/2 of net/http: only gRPC needs that protocol, and has its own implementation.
 GOFLAGS += -trimpath -tags=grpcnotrace,nethttpomithttp2
-# Gossip, its DNS library, the commands and the admin API use little CPU time, and are 0.3 MB smaller without inlining.
+# Gossip, its DNS library, the commands, the admin API and the assembly of a node use little CPU time. They are 0.4 MB smaller without inlining.
 GOFLAGS += -gcflags=github.com/hashicorp/...=-l -gcflags=github.com/miekg/...=-l
 GOFLAGS += -gcflags=github.com/tokenring/tokenring/cmd/...=-l -gcflags=github.com/tokenring/tokenring/transport/admin=-l
+GOFLAGS += -gcflags=github.com/tokenring/tokenring/transport/embedded/...=-l
 export GOFLAGS
 
 # The system tests, which start real processes, are below test/.

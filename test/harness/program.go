@@ -63,7 +63,8 @@ func build(name string, flag func(dir string) (string, error)) (string, error) {
 // compile builds the program from a source tree.
 func compile(source, path string, flags ...string) error {
 	args := []string{"build", "-o", path, "-ldflags=-s -w", "-tags=grpcnotrace,nethttpomithttp2"} // as in the Makefile
-	for _, packages := range []string{"hashicorp/...", "miekg/...", "tokenring/tokenring/cmd/...", "tokenring/tokenring/transport/admin"} {
+	const own = "tokenring/tokenring/"
+	for _, packages := range []string{"hashicorp/...", "miekg/...", own + "cmd/...", own + "transport/admin", own + "transport/embedded/..."} {
 		args = append(args, "-gcflags=github.com/"+packages+"=-l")
 	}
 	build := exec.Command("go", append(append(args, flags...), "./cmd/tokenring")...)
