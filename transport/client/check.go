@@ -49,7 +49,8 @@ type Check struct {
 	// the duration can be 0, since the check would otherwise take tokens.
 	Pause time.Duration
 
-	standsIn bool // it is sent as a dry run, since a node may have applied it already: see once.go
+	standsIn    bool // it is sent as a dry run, since a node may have applied it already: see once.go
+	beforeStart bool // it is the peek of a waiter that has a reservation: see lookForPause
 }
 
 // limitAt returns the name of one of its limits.

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -19,6 +20,28 @@ import (
 // unimplemented if the nodes are too old, and unavailable if none has responded.
 func (c *Client) Pause(ctx context.Context, limit, key string, d time.Duration) (Answer, error) {
 	return c.Check(ctx, Check{Limit: limit, Key: key, Pause: d, Look: true})
+}
+
+// Nodes do not tell clients when a pause begins or ends, so waiters check.
+const (
+	longestBlindSleep  = 250 * time.Millisecond // a reservation with a longer wait peeks before its start
+	peekLead           = 100 * time.Millisecond // how long before the start it peeks, and how long after it the response may come
+	longestPausedSleep = 5 * time.Second        // between the checks of a waiter that a pause denies
+)
+
+// lookForPause peeks at the buckets of a check in the background, and closes the channel when c.pauses has learned the result.
+// The peek outlasts a caller that stops waiting, since aborting it would count as a failure of the nodes.
+func (c *Client) lookForPause(check Check) <-chan struct{} {
+	check.Look = true
+	check.beforeStart = true
+	check.Limits = slices.Clone(check.Limits)
+	check.Keys = slices.Clone(check.Keys)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		c.ask(c.life, []Check{check}, make([]Answer, 1))
+	}()
+	return done
 }
 
 // mostPauses bounds the pauses that a client remembers.
@@ -41,7 +64,8 @@ type knownPause struct {
 func (p *pauses) learn(checks []Check, answers []Answer, sent time.Time) {
 	for at := range answers {
 		a := &answers[at]
-		if a.Node == "" || a.PausedFor <= 0 && !p.any.Load() {
+		isUnsure := a.Degraded && checks[at].beforeStart // only the owner's word costs a waiter its reservation
+		if a.Node == "" || isUnsure || a.PausedFor <= 0 && !p.any.Load() {
 			continue
 		}
 		parts := checks[at].partsOf(a)

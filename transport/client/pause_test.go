@@ -111,8 +111,8 @@ func TestSleepersReserveAgainInsideAPause(t *testing.T) {
 		}
 		pause(t, c, 2500*time.Millisecond)
 		sleepers.Wait()
-		if expected := []int64{4000, 5000, 3000}; !slices.Equal(starts, expected) || w.checks.Load() != 7 {
-			t.Errorf("starts at %v ms with %d checks, expected %v with 7", starts, w.checks.Load(), expected)
+		if expected := []int64{4000, 5000, 3000}; !slices.Equal(starts, expected) || w.checks.Load() != 12 {
+			t.Errorf("starts at %v ms with %d checks, expected %v with 12", starts, w.checks.Load(), expected)
 		}
 	})
 }
@@ -127,8 +127,8 @@ func TestAbandonedReservationInsideAPauseStaysUnused(t *testing.T) {
 		if _, err := c.WaitCheck(t.Context(), hasty); !errors.Is(err, client.ErrWaitTooLong) || time.Since(begin) > 0 {
 			t.Errorf("a caller that cannot wait for the pause: %v after %v", err, time.Since(begin))
 		}
-		if got := timesOf(t, c, call(100))[0]; got != 2490 || w.checks.Load() != 2 {
-			t.Errorf("a start after %d ms with %d checks, expected 2490 with 2", got, w.checks.Load())
+		if got := timesOf(t, c, call(100))[0]; got != 2490 || w.checks.Load() != 3 {
+			t.Errorf("a start after %d ms with %d checks, expected 2490 with 3", got, w.checks.Load())
 		}
 	})
 }

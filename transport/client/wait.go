@@ -49,7 +49,9 @@ func (c *Client) WaitN(ctx context.Context, limit, key string, n int64) error {
 // colocated, in Redis mode, or on nodes that are too old.
 //
 // The call waits for the end of a pause. If this client learns during the sleep that the start time is inside a pause, the
-// call forfeits its reservation at that time, and makes a new one.
+// call forfeits its reservation at that time, and makes a new one. To learn of the pauses of other clients, a call that
+// sleeps for more than 250 ms under a limit with max_pause peeks 100 ms before its start. A slow peek delays the start by
+// at most 100 ms. While a pause denies the call, it checks again at least every 5 s, and so notices an unlock.
 //
 // If the wait exceeds the limit's max_wait, or the limit has none, or the node is too old for reservations, the call sleeps
 // for the retry time and checks again. That takes more checks, different clients are not served in the order of their
@@ -102,7 +104,7 @@ func (w *waiter) waitOnce(ctx context.Context) (Answer, error) {
 	if w.ticket == nil && a.Wait > 0 {
 		w.ticket = w.c.waiting.Join(w.line(&a), a.Wait)
 	}
-	return a, w.await(ctx)
+	return a, w.await(ctx, a.canPause && a.Wait > longestBlindSleep)
 }
 
 // A rateID names a bucket and the plan that decides its rate.
@@ -173,14 +175,15 @@ func (w *waiter) standby(a *Answer) bool {
 	return true
 }
 
-// await returns at the start time or when ctx ends, with the error of ctx.
-func (w *waiter) await(ctx context.Context) error {
+// await returns at the start time or when ctx ends, with the error of ctx. If peeks is set, it looks for a pause first.
+func (w *waiter) await(ctx context.Context, peeks bool) error {
 	if w.ticket == nil {
 		return ctx.Err()
 	}
-	select {
-	case <-w.ticket.Due():
-	case <-ctx.Done():
+	if peeks {
+		w.sleepAndPeek(ctx)
+	} else {
+		w.sleepUntilDue(ctx, nil)
 	}
 	if err := ctx.Err(); err != nil {
 		w.ticket.Abandon()
@@ -188,6 +191,35 @@ func (w *waiter) await(ctx context.Context) error {
 	}
 	w.ticket.Use()
 	return nil
+}
+
+// sleepUntilDue reports whether the ticket became due before ctx ended and before the alarm, which may be nil.
+func (w *waiter) sleepUntilDue(ctx context.Context, alarm <-chan time.Time) bool {
+	select {
+	case <-w.ticket.Due():
+		return true
+	case <-alarm:
+	case <-ctx.Done():
+	}
+	return false
+}
+
+// sleepAndPeek sleeps until the ticket is due, and peeks shortly before. A ticket that takes over an abandoned start time is
+// due without notice, and so peeks then.
+func (w *waiter) sleepAndPeek(ctx context.Context) {
+	isDue := w.sleepUntilDue(ctx, time.After(time.Until(w.ticket.Start())-peekLead))
+	if ctx.Err() != nil {
+		return
+	}
+	peeked := w.c.lookForPause(w.check)
+	if !isDue {
+		w.sleepUntilDue(ctx, nil)
+	}
+	select {
+	case <-peeked:
+	case <-time.After(reservable(w.bounded, peekLead)): // a slow peek must not make the caller miss its deadline
+	case <-ctx.Done():
+	}
 }
 
 // reserve repeats the check until it is allowed.
@@ -249,7 +281,11 @@ func (w *waiter) backOff(denial *Answer, denials int) error {
 	retry := denial.RetryAfter
 	spread := min(retry/20, time.Second) + time.Millisecond<<min(denials, 8)
 	spread = min(spread, (timeLeft(w.bounded)-retry)/2)
-	due := time.Now().Add(retry + rand.N(max(spread, 1)))
+	delay := retry + rand.N(max(spread, 1))
+	if denial.PausedFor > 0 {
+		delay = min(delay, longestPausedSleep-rand.N(time.Second))
+	}
+	due := time.Now().Add(delay)
 	if retry > longestTurn && !w.canStarve(denial) {
 		w.leave()
 		return sleep(w.bounded, time.Until(due))

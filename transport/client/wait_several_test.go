@@ -117,8 +117,8 @@ var (
 
 func TestWaitForSeveralLimits(t *testing.T) {
 	withVendor(t, func(t *testing.T, c *client.Client, w *wire) {
-		if got := timesOf(t, c, mixedCalls...); !slices.Equal(got, mixedStarts) || w.checks.Load() != 5 {
-			t.Errorf("starts at %v ms with %d checks, expected %v with 5", got, w.checks.Load(), mixedStarts)
+		if got := timesOf(t, c, mixedCalls...); !slices.Equal(got, mixedStarts) || w.checks.Load() != 6 { // the long sleep has a peek
+			t.Errorf("starts at %v ms with %d checks, expected %v with 6", got, w.checks.Load(), mixedStarts)
 		}
 	})
 }

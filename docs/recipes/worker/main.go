@@ -29,6 +29,7 @@ func main() {
 	if len(paths) == 0 {
 		log.Fatal("usage: worker FILE...")
 	}
+	// Real workers list all nodes, so that they keep their limits when one fails.
 	limiter, err := client.New(client.Config{Addrs: []string{"127.0.0.1:8081"}})
 	if err != nil {
 		log.Fatal(err)
