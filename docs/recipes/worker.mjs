@@ -7,7 +7,7 @@ import { Client } from "tokenring";
 const MAX_TOKENS = 100; // of a response
 const ATTEMPTS = 5; // a 429 can also mean that the account has run out of credit
 
-const limiter = new Client({ urls: ["http://127.0.0.1:8080"] });
+const limiter = new Client({ urls: ["http://127.0.0.1:8080"] }); // real workers list all nodes
 
 /**
  * @param {string} prompt
@@ -22,7 +22,7 @@ async function complete(prompt) {
     const text = await response.text();
     if (response.ok) return text;
     if (response.status !== 429) throw new Error(`the vendor responded with ${response.status}`);
-    await limiter.pause({ limit: "tokens", key: "vendor", retryAfter: response.headers.get("Retry-After") ?? "1" });
+    await limiter.pause({ limit: "tokens", key: "vendor", headers: response.headers });
   }
   throw new Error(`the vendor responded with 429 to ${ATTEMPTS} attempts`);
 }

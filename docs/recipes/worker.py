@@ -13,7 +13,7 @@ import tokenring
 MAX_TOKENS = 100  # of a response
 ATTEMPTS = 5  # a 429 can also mean that the account has run out of credit
 
-limiter = tokenring.Client(["http://127.0.0.1:8080"])
+limiter = tokenring.Client(["http://127.0.0.1:8080"])  # real workers list all nodes
 
 
 def complete(prompt: bytes) -> str:
@@ -27,7 +27,7 @@ def complete(prompt: bytes) -> str:
             error.close()
             if error.code != 429:
                 raise
-            limiter.pause("tokens", "vendor", error.headers.get("Retry-After", "1"))
+            limiter.pause("tokens", "vendor", error.headers)
     raise RuntimeError(f"the vendor responded with 429 to {ATTEMPTS} attempts")
 
 

@@ -3,10 +3,13 @@
 package clients
 
 import (
+	"bytes"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -53,7 +56,7 @@ func TestVendorLimits(t *testing.T) {
 	scenarios := map[string]scenario{
 		"one wait": oneWait, "refused waits": refusedWaits, "large call": largeCall, "waits in an outage": waitsInAnOutage,
 		"one pause": onePause, "failed pauses": failedPauses, "pause in an outage": pauseInAnOutage, "reserved before a pause": reservedBeforeAPause,
-		"pause in shadow mode": pauseInShadowMode,
+		"pause in shadow mode": pauseInShadowMode, "stalled peek": stalledPeek,
 	}
 	each(t, overHTTP, func(t *testing.T, d *driver) {
 		var running sync.WaitGroup
@@ -227,6 +230,40 @@ func reservedBeforeAPause(t *testing.T, c client, n *harness.Node) {
 	if r := <-sleeper; r.Failure != "limited" || r.PausedForMS == 0 {
 		t.Errorf("%+v, expected it to reserve again, and to find a pause that is longer than its timeout", r)
 	}
+}
+
+// A proxy adds a sleep to the node's reservation, and holds the peek that follows until the wait has returned.
+func stalledPeek(t *testing.T, c client, n *harness.Node) {
+	var checks atomic.Int64
+	var stalled atomic.Bool
+	returned := make(chan struct{})
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: n.HTTP})
+	proxy.ModifyResponse = func(r *http.Response) error {
+		if r.Request.Method != http.MethodPost {
+			return nil
+		}
+		if checks.Add(1) > 2 {
+			stalled.Store(true)
+			<-returned
+			return nil
+		}
+		defer r.Body.Close()
+		body, err := io.ReadAll(r.Body)
+		body = bytes.Replace(body, []byte("{"), []byte(`{"wait_ms":300,`), 1)
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		r.Header.Set("Content-Length", strconv.Itoa(len(body)))
+		return err
+	}
+	server := httptest.NewServer(proxy)
+	defer server.Close()
+	defer close(returned)
+	c = c.connectWith(command{URLs: []string{server.URL}, Policy: "raise", TimeoutMS: time.Hour.Milliseconds()})
+
+	if r := c.call("wait", check{Limit: "requests", Key: "no max_pause"}); !r.Allowed || checks.Load() != 1 {
+		t.Fatalf("%+v after %d checks, expected no peek", r, checks.Load())
+	}
+	c.waitTogether(t, 1, joint("stalled", 1), time.Now().Add(300*time.Millisecond))
+	wait.For(t, harness.Slow, "the peek", stalled.Load)
 }
 
 func pauseInShadowMode(t *testing.T, c client, n *harness.Node) {

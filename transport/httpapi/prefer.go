@@ -34,21 +34,26 @@ func (x *exchange) prefers(name string) bool {
 	return false
 }
 
-// appendDetails adds to the JSON of a response what a client needs to fail over, to renew a lease and to pace itself.
+// appendDetails adds to the JSON of a response what a client needs to fail over, to renew a lease, to pace itself and to
+// watch for a pause.
 func appendDetails(b []byte, res *request.Response) []byte {
 	results := res.Results
 	if results == nil {
 		results = []node.Answer{*res.Answer}
 	}
-	repeatable, hold := true, time.Duration(0)
+	repeatable, canPause, hold := true, false, time.Duration(0)
 	for i := range results {
 		a := &results[i]
 		repeatable = repeatable && (a.Kind == node.Rate || a.Kind == node.Concurrent) && !a.HasLockout
+		canPause = canPause || a.CanPause
 		if a.Lease != "" && (hold == 0 || a.FillTime < hold) {
 			hold = a.FillTime
 		}
 	}
 	b = strconv.AppendBool(append(b[:len(b)-1], `,"repeatable":`...), repeatable) // in place of the closing brace
+	if canPause {
+		b = append(b, `,"can_pause":true`...)
+	}
 	if res.Lease != "" {
 		b = strconv.AppendInt(append(b, `,"hold_ms":`...), request.InUnits(hold, time.Millisecond), 10)
 	}

@@ -9,6 +9,7 @@ import { inspect } from "node:util";
 import * as imported from "tokenring";
 import { FakeClient } from "tokenring/testing";
 import backlogs from "./node_modules/tokenring/lib/backlog.js";
+import cores from "./node_modules/tokenring/lib/core.js";
 
 const { Client, rateLimit } = imported, urls = [process.env.NODE], logged = [];
 const logger = { warn: (line) => logged.push(line), error: (line) => logged.push(line) };
@@ -197,9 +198,14 @@ test("the fake client", async () => {
 
 test("the durations of a pause", async () => {
   const fake = new FakeClient(), sent = async (time) => (await fake.pause({ limit: "api", key: "k", ...time }), fake.calls.at(-1));
+  const date = "Sun, 06 Nov 1994 08:49:37 GMT";
+  const odd = ["", "-1", "NaN", "2s", "2, 2", "1790000000", "9".repeat(5000), date, date.replace("06", "99"), date.replace("1994", "100000")];
   for (const [time, ms] of [
     [{ duration: 30 }, 30], [{ duration: 0.1 }, 1], [{ duration: 0 }, 0], [{ duration: Infinity }, 86400e3], [{ retryAfter: " 30 " }, 30e3],
-    [{ retryAfter: "2.007" }, 2007], [{ retryAfter: "Sun, 06 Nov 1994 08:49:37 GMT" }, 0], [{ retryAfter: "Sun Nov  6 08:49:37 1994" }, 0],
+    [{ retryAfter: "2.007" }, 2007], [{ headers: new Headers() }, 1000], [{ headers: { "Retry-After": "0" } }, 0],
+    [{ headers: { "RETRY-AFTER": ["3", "4"] } }, 3000], [{ headers: new Headers({ "Retry-After": "3", "Retry-After-Ms": "2500" }) }, 2500],
+    [{ headers: { "retry-after": "3", "retry-after-ms": "-1" } }, 3000], [{ headers: { date, "retry-after": "Sun Nov  6 08:49:44 1994" } }, 7000],
+    ...odd.flatMap((text) => [[{ retryAfter: text }, 1000], [{ headers: { "retry-after": text, date: text } }, 1000]]),
   ]) {
     const { operation, costs, duration } = await sent(time);
     assert.deepEqual([operation, costs, duration], ["pause", [0], ms]);
@@ -207,9 +213,8 @@ test("the durations of a pause", async () => {
   const { duration } = await sent({ retryAfter: new Date(Date.now() + 3600e3).toUTCString() });
   assert.ok(duration > 3000e3 && duration <= 3600e3, `${duration}`);
   for (const wrong of [undefined, null, -1, NaN, "30"]) await assert.rejects(sent({ duration: wrong }), /duration: expected milliseconds/);
-  for (const wrong of [undefined, null, 30, "", "-5", "soon", "30s", "Sun, 99 Nov 1994 08:49:37 GMT"]) {
-    await assert.rejects(sent({ retryAfter: wrong }), /retryAfter: .*expected/);
-  }
+  for (const wrong of [undefined, null, 30]) await assert.rejects(sent({ retryAfter: wrong }), /retryAfter: expected .*duration/);
+  for (const wrong of [undefined, null, "30", [], new Response()]) await assert.rejects(sent({ headers: wrong }), /headers: expected/);
   await assert.rejects(sent({ duration: 1, retryAfter: "1" }), /excludes/);
   await assert.rejects(sent({ duration: 1, cost: 1 }), /unknown field cost/);
 });
@@ -240,6 +245,36 @@ test("an aborted wait passes its turn on", async () => {
     await assert.rejects(waiting, { name: "AbortError" });
   }
   assert.deepEqual([(await third).allowed, fake.calls.map((call) => call.costs)], [true, [[3]]]);
+});
+
+test("a lone wait notices the end of a pause", async (t) => {
+  const fake = new FakeClient(), one = { limit: "api", key: "k" }, now = performance.now.bind(performance);
+  await fake.pause({ ...one, duration: 3600e3 });
+  const lone = fake.wait({ ...one, signal: AbortSignal.timeout(60e3) });
+  await new Promise(setImmediate);
+  assert.equal(fake.calls.length, 2);
+  fake.reset();
+  t.mock.method(performance, "now", () => now() + 5000);
+  assert.ok((await lone).allowed);
+});
+
+test("a wait peeks before its start", async () => {
+  const reserved = { wait_ms: 251, can_pause: true }, paused = { paused_for_ms: 3600e3 };
+  await Promise.all([
+    [[reserved, paused, {}], [1, 0, 1]], [[reserved, {}], [1, 0]], [[reserved, { paused_for_ms: 1 }], [1, 0]],
+    [[reserved, { ...paused, degraded: true }], [1, 0]], [[reserved, new imported.Unavailable("down", false)], [1, 0]],
+    [[{ ...reserved, wait_ms: 250 }], [1]], [[{ wait_ms: 251 }], [1]], [[{ ...reserved, ...paused }], [1]], // the last is in shadow mode
+  ].map(async ([responses, expected]) => {
+    const waiter = new Client({ urls, logger }), costs = [];
+    cores.coreOf(waiter).sender.send = async (call) => {
+      costs.push(...call.costs);
+      const response = responses.shift();
+      if (response instanceof Error) throw response;
+      return { decision: { allowed: true, ...response }, headers: {} };
+    };
+    await waiter.wait({ limit: "api", key: "k" });
+    assert.deepEqual(costs, expected);
+  }));
 });
 
 test("a long wait does not hold up the line once its pause has ended", async () => {

@@ -1,6 +1,7 @@
 """What only the Python package has to get right. NODE is the URL of a node."""
 
 import asyncio
+import email.policy
 import email.utils
 import gc
 import os
@@ -15,6 +16,7 @@ from wsgiref.validate import validator
 
 import tokenring
 from tokenring._breaker import Breaker
+from tokenring._check import result_of
 from tokenring._sender import Sender
 from tokenring.testing import FakeClient
 
@@ -57,11 +59,25 @@ class Arguments(unittest.TestCase):
         for date in email.utils.formatdate(in_an_hour, usegmt=True), time.asctime(time.gmtime(in_an_hour)):
             fake.pause("api", "k", date)
             self.assertTrue(3000 < fake.calls[-1].duration <= 3600, date)
-        self.assertEqual(fake.pause("api", "past", "Sun, 06 Nov 1994 08:49:37 GMT").paused_for, 0)
-        for wrong in None, -1, float("nan"), True, b"30", "", "-5", "nan", "soon", "30s", "Sun, 99 Nov 1994 08:49:37 GMT":
+        for wrong in None, -1, float("nan"), True, b"30", ["30"]:
             with self.subTest(wrong), self.assertRaisesRegex((TypeError, ValueError), "duration: .*expected"):
                 fake.pause("api", "wrong", wrong)
         self.assertTrue(fake.check("api", "wrong"))
+
+    def test_headers_of_a_pause(self):
+        def sent(duration):
+            fake.pause("api", "k", duration)
+            return fake.calls[-1].duration
+
+        fake, date, later = FakeClient(), "Sun, 06 Nov 1994 08:49:37 GMT", "Sun, 06 Nov 1994 08:49:44 GMT"
+        for odd in "", "-1", "nan", "2s", "2, 2", "\u0663", "1790000000", "9" * 5000, date, date.replace("06", "99"), date.replace("1994", "100000"):
+            self.assertEqual((sent(odd), sent({"Retry-After": odd, "Date": odd})), (1, 1), odd)
+        for headers, seconds in [
+            ({}, 1), ({"Retry-After": "0"}, 0), ({b"RETRY-AFTER": [b"3", b"4"]}, 3), ({"retry-after": "3", "Retry-After-Ms": "2007"}, 2.007),
+            ({"retry-after": "3", "retry-after-ms": "-1"}, 3), ({"Retry-After": later, "Date": date}, 7),
+            (email.message_from_string(f"Retry-After: 3\nretry-after: 4\nDate: {date.replace('1994', '9' * 30)}", policy=email.policy.HTTP), 3),
+        ]:
+            self.assertEqual(sent(headers), seconds)
 
     def test_wrong_middleware(self):
         for make, client, options, named in [
@@ -241,6 +257,45 @@ class Async(unittest.TestCase):
         fake = FakeClient()
         asyncio.run(asyncio.wait_for(waits(), 60))
         self.assertEqual([call.costs for call in fake.calls], [[1], [2]])
+
+    def test_lone_wait_notices_the_end_of_a_pause(self):
+        async def waits():
+            await fake.pause("api", "k", 3600)
+            lone = asyncio.create_task(fake.wait("api", "k"))
+            await asyncio.sleep(0)
+            self.assertEqual(len(fake.calls), 2)
+            fake.reset()
+            return await lone
+
+        fake = FakeClient()
+        with mock.patch("tokenring._wait.LONGEST_PAUSED", 0.01):
+            self.assertTrue(asyncio.run(asyncio.wait_for(waits(), 60)))
+
+    def test_peek_before_the_start(self):
+        async def costs_sent(responses):
+            def send(call, request, timer):
+                costs.extend(call.costs)
+                response = responses.pop(0)
+                if isinstance(response, Exception):
+                    raise response
+                yield from ()
+                return result_of({"allowed": True} | response, {})
+
+            client, costs = tokenring.AsyncClient(URL), []
+            client._core.sender.send = send
+            await client.wait("api", "k")
+            return costs
+
+        async def all_cases():
+            return await asyncio.gather(*(costs_sent(responses) for responses, _ in cases))
+
+        reserved, paused = {"wait_ms": 251, "can_pause": True}, {"paused_for_ms": 3_600_000}
+        cases = [
+            ([reserved, paused, {}], [1, 0, 1]), ([reserved, {}], [1, 0]), ([reserved, {"paused_for_ms": 1}], [1, 0]),
+            ([reserved, paused | {"degraded": True}], [1, 0]), ([reserved, tokenring.Unavailable("down", False)], [1, 0]),
+            ([reserved | {"wait_ms": 250}], [1]), ([{"wait_ms": 251}], [1]), ([reserved | paused], [1]),  # the last is in shadow mode
+        ]
+        self.assertEqual(asyncio.run(all_cases()), [costs for _, costs in cases])
 
     def test_silent_node(self):
         """A cancelled check ends."""

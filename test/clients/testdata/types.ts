@@ -13,6 +13,8 @@ declared.rateLimit({ client, choose: async (req, address) => (req.url === "/" ? 
 client.wait({ limit: ["a", "b"], key: "k", cost: [1, 5] });
 client.pause({ limit: "a", key: "k", duration: 1000 });
 client.pause({ limit: ["a", "b"], key: "k", retryAfter: new Headers().get("Retry-After") ?? "1" });
+client.pause({ limit: "a", key: "k", headers: new Headers() });
+client.pause({ limit: "a", key: "k", headers: { "retry-after": "1" } });
 // @ts-expect-error: the header may be missing
 client.pause({ limit: "a", key: "k", retryAfter: new Headers().get("Retry-After") });
 // @ts-expect-error: a pause needs a time

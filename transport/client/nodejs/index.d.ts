@@ -34,11 +34,21 @@ export interface Wait extends Pick<Check, "limit" | "key" | "cost" | "plan"> {
 
 /** Of several limits, those that have `max_pause` are paused, and it caps the time. */
 export type Pause = Pick<Check, "limit" | "key" | "plan" | "anchorDay"> & (
-  | { duration: number; retryAfter?: undefined }
+  | { duration: number; headers?: undefined; retryAfter?: undefined }
   | {
-    /** In place of `duration`, the text of a Retry-After header: seconds or an HTTP date. */
+    /**
+     * In place of `duration`, the headers of the vendor's response. retry-after-ms counts, or else Retry-After, as seconds or as a date.
+     * If neither is usable, the pause lasts one second.
+     */
+    headers: { get(name: string): unknown } | Record<string, unknown>;
+    duration?: undefined;
+    retryAfter?: undefined;
+  }
+  | {
+    /** In place of `headers`, the text of Retry-After alone. */
     retryAfter: string;
     duration?: undefined;
+    headers?: undefined;
   }
 );
 
@@ -109,7 +119,8 @@ export class Client {
   settle(estimate: Result, used: number, options?: { limit?: string }): Promise<Result | null>;
   /**
    * Resolves when the tokens of all its rates are there. If that would take more than `timeout`, it rejects with RateLimited at once.
-   * If this client learns of a pause that includes the start time, the call reserves again.
+   * If the key is paused meanwhile, the call reserves again. To find that out, a call that sleeps for more than 250 ms on a limit with
+   * `max_pause` peeks shortly before its start.
    */
   wait(wait: Wait): Promise<Result>;
   /**

@@ -1040,7 +1040,7 @@ components:
       name: Prefer
       in: header
       description: |
-        A list for client libraries. `details` adds `repeatable`, `hold_ms` and `fill_time_ms` to the response. With
+        A list for client libraries. `details` adds `repeatable`, `can_pause`, `hold_ms` and fill times to the response. With
         `release-on-close`, a check with a slot is undone if the connection was closed before the response. With `drop-on-close`, nothing
         is taken if it was closed before the check. With `hints`, the response has the
         header `X-RateLimit-Hint: key-names-limit` if the check names no limit and its key is the name of one.
@@ -1279,6 +1279,7 @@ components:
           items: {$ref: "#/components/schemas/LimitResult"}
           description: One result for each of `limits`, in order.
         repeatable: {type: boolean, description: "With `Prefer: details`: whether such a take may be sent again after a lost response."}
+        can_pause: {type: boolean, description: "With `Prefer: details`: true if one of the limits can be paused, and otherwise absent."}
         hold_ms: {type: integer, format: int64, description: "With `Prefer: details` and a lease: milliseconds after which it expires unless it is renewed."}
         fill_time_ms: {type: integer, format: int64, description: "With `Prefer: details` and a rate that refills: milliseconds in which an empty bucket fills."}
         fill_times_ms:

@@ -10,7 +10,7 @@ const { invalid, wrongType } = require("./errors");
  * @typedef {{allowed: boolean, limit?: string, key?: string, burst?: number, remaining?: number, retry_after_ms?: number,
  *   reset_after_ms?: number, wait_ms?: number, degraded?: boolean, shadow_denied?: boolean, locked?: boolean, banned?: boolean,
  *   plan?: string, used?: number, period?: string, lease?: string, node?: string, results?: Decision[], repeatable?: boolean,
- *   hold_ms?: number, fill_time_ms?: number, fill_times_ms?: number[], paused_for_ms?: number}} Decision
+ *   hold_ms?: number, fill_time_ms?: number, fill_times_ms?: number[], paused_for_ms?: number, can_pause?: boolean}} Decision
  */
 /** @typedef {{charge?: true, period?: string, dry_run?: true, max_wait_ms?: number, pause_ms?: number}} Mode */
 

@@ -3,37 +3,43 @@
 
 const { Call } = require("./check");
 const { duration, expectFields, wrongType } = require("./errors");
+const { retryAfter } = require("./retry-after");
 const { LONGEST_WAIT } = require("./timer");
 
 /** @typedef {import("./check").Decision} Decision */
 
 const MAX_PAUSES = 4096;
-const SECONDS = /^\d+(\.\d+)?$/; // some vendors send fractions
-const HTTP_DATE = /^[A-Z][a-z]+,? .+ \d\d:\d\d:\d\d (GMT|\d{4})$/; // Date.parse alone would accept "-5"
+const LENGTHS = /** @type {const} */ (["duration", "headers", "retryAfter"]);
 
 /**
  * Returns the request for a pause. Its cost is 0, so that it cannot take a token at any node.
  * @param {import("../index").Pause} pause
  */
 function pauseCall(pause) {
-  expectFields("pause", pause, ["limit", "key", "duration", "retryAfter", "plan", "anchorDay"]);
-  if (pause.duration !== undefined && pause.retryAfter !== undefined) throw new TypeError("duration: excludes retryAfter: expected one of them");
-  const isHeader = pause.duration === undefined && "retryAfter" in pause;
-  const ms = isHeader ? retryAfter(pause.retryAfter) : duration("duration", pause.duration);
-  return new Call({ ...pause, cost: 0 }, { pause_ms: Math.ceil(Math.min(ms, LONGEST_WAIT)) });
+  expectFields("pause", pause, ["limit", "key", ...LENGTHS, "plan", "anchorDay"]);
+  return new Call({ ...pause, cost: 0 }, { pause_ms: Math.ceil(Math.min(lengthOf(pause), LONGEST_WAIT)) });
 }
 
 /**
- * Returns the milliseconds that a Retry-After header asks for.
- * @param {unknown} header
+ * Returns the milliseconds of a pause.
+ * @param {import("../index").Pause} pause
  */
-function retryAfter(header) {
-  if (typeof header !== "string") throw wrongType("retryAfter", 'a header with a default, as in headers.get("Retry-After") ?? "1"', header);
-  const text = header.trim();
-  if (SECONDS.test(text)) return Number(`${text}e3`);
-  const date = HTTP_DATE.test(text) ? Date.parse(text.endsWith("GMT") ? text : `${text} GMT`) : NaN;
-  if (Number.isNaN(date)) throw new TypeError(`retryAfter: is ${JSON.stringify(text.slice(0, 64))}: expected seconds from 0 on, or an HTTP date`);
-  return Math.max(date - Date.now(), 0);
+function lengthOf(pause) {
+  const [given, second] = LENGTHS.filter((name) => pause[name] !== undefined);
+  if (second) throw new TypeError(`${given}: excludes ${second}: expected one of them`);
+  const field = given ?? LENGTHS.find((name) => name in pause) ?? "duration";
+  if (field === "duration") return duration("duration", pause.duration);
+  if (field === "headers") return retryAfter(pause.headers);
+  if (typeof pause.retryAfter === "string") return retryAfter({ "retry-after": pause.retryAfter });
+  throw wrongType("retryAfter", "the text of the header (use duration for milliseconds, or headers for response.headers)", pause.retryAfter);
+}
+
+/**
+ * Returns whether a node has granted a start inside the pause of one limit, as it does in shadow mode.
+ * @param {Decision} allowed @param {Decision} part
+ */
+function startsInside(allowed, part) {
+  return (allowed.wait_ms ?? 0) < (part.paused_for_ms ?? 0);
 }
 
 /** Has the pauses that responses have shown, by limit and key: a pause holds for all plans. */
@@ -53,8 +59,8 @@ class Pauses {
     (decision.results ?? [decision]).forEach((part, at) => {
       const name = nameOf(call, at), known = this.known.get(name);
       const isNewer = !part.degraded && (!known || sent > known.seen); // responses can overtake each other
-      const startsInside = granted && call.costs[at] > 0 && (decision.wait_ms ?? 0) < (part.paused_for_ms ?? 0); // as in shadow mode
-      if (part.paused_for_ms && !startsInside) {
+      const ignoresPause = granted && call.costs[at] > 0 && startsInside(decision, part);
+      if (part.paused_for_ms && !ignoresPause) {
         // The earliest possible end, since a node has rounded up. A reservation for the true end must not fall inside.
         const end = sent + part.paused_for_ms - 1;
         this.known.set(name, { seen: performance.now(), end: known && !isNewer ? Math.max(end, known.end) : end });
@@ -89,4 +95,4 @@ function nameOf(call, at) {
   return `${call.limits[at]} ${call.keys[at]}`;
 }
 
-module.exports = { Pauses, pauseCall };
+module.exports = { Pauses, pauseCall, startsInside };

@@ -43,17 +43,17 @@ class Sender {
 
   /**
    * Sends a call when its turn has come. With held, a node releases the slot if the client has given up. With ifLate, it drops the whole
-   * check then, and if it has applied it already, ifLate gets the exchange.
-   * @param {Call} call @param {Timer} [timer] @param {boolean} [held] @param {Request["ifLate"]} [ifLate]
+   * check then, and if it has applied it already, ifLate gets the exchange. Without learnsDegraded, a degraded response is not remembered.
+   * @param {Call} call @param {Timer} [timer] @param {boolean} [held] @param {Request["ifLate"]} [ifLate] @param {boolean} [learnsDegraded]
    */
-  async inTurn(call, timer = new Timer(this.settings.timeout), held = false, ifLate = undefined) {
+  async inTurn(call, timer = new Timer(this.settings.timeout), held = false, ifLate = undefined, learnsDegraded = true) {
     this.nodes.breaker.admit();
     const prefer = `details${held ? ", release-on-close" : ""}${ifLate ? ", drop-on-close" : ""}`;
     const request = { method: "POST", path: "/v1/check", headers: { ...this.settings.headers, prefer }, body: call.json(), ifLate };
     return (call.settles() ? this.settlements : this.checks).run(timer, async () => {
       const sent = performance.now();
       const verdict = await this.send(call, request, timer);
-      this.denials.learn(call, verdict.decision, sent);
+      if (learnsDegraded || !verdict.decision.degraded) this.denials.learn(call, verdict.decision, sent);
       return verdict;
     });
   }

@@ -3,12 +3,17 @@
 
 const { Call, degradedResult } = require("./check");
 const { RateLimited, duration, expectFields, invalid } = require("./errors");
+const { startsInside } = require("./pauses");
 const { LONGEST_WAIT, sleep } = require("./timer");
 const { Ticket } = require("./turns");
 
+/** @typedef {import("./check").Decision} Decision */
 /** @typedef {import("./core").Outcome} Outcome */
 
 const LONGEST_TURN = 1000; // ms between the checks of a call that holds up others, since an unlock or an edit can end its wait early
+const LONGEST_PAUSED = 5000; // ms between the checks of a call that a pause denies, for the same reason
+const LONGEST_BLIND = 250; // ms that a call sleeps on a reservation without a peek for a pause
+const PEEK_LEAD = 100; // ms by which that peek precedes the start, and by which it may delay the start
 
 /** One call of wait(). */
 class Waiter {
@@ -33,20 +38,46 @@ class Waiter {
   }
 
   async wait() {
-    const { core, call, ticket, signal } = this;
+    const { core, call, ticket } = this;
     try {
       let outcome;
       do {
         outcome = await this.reserve();
         core.turns.leave(ticket, outcome.decision);
-        const { degraded, wait_ms: reserved = 0 } = outcome.decision;
-        await sleep(degraded && !reserved ? core.pacer.reserve(call, this.left, this.pauses) : reserved, { signal });
+        await this.awaitStart(outcome.decision);
         // A node does not recall the reservations that it has granted before a pause, and the vendor would refuse them.
       } while (this.pauses.denial(call));
       return outcome.result;
     } finally {
       core.turns.leave(ticket);
     }
+  }
+
+  /**
+   * Sleeps until the start time. Only a peek can show that another process has paused the key meanwhile.
+   * @param {Decision} allowed
+   */
+  async awaitStart(allowed) {
+    const { signal } = this, { degraded, wait_ms: reserved = 0 } = allowed;
+    const delay = degraded && !reserved ? this.core.pacer.reserve(this.call, this.left, this.pauses) : reserved;
+    const start = performance.now() + delay;
+    if (delay > LONGEST_BLIND && allowed.can_pause) {
+      await sleep(delay - PEEK_LEAD, { signal });
+      await Promise.race([this.peek(allowed), sleep(Math.min(2 * PEEK_LEAD, this.left), { signal, ref: false })]);
+    }
+    await sleep(start - performance.now(), { signal });
+  }
+
+  /**
+   * Lets the sender learn of a pause. It leaves out limits whose pause the reservation ignores, as each later one would.
+   * @param {Decision} allowed
+   */
+  async peek(allowed) {
+    const { limits, keys, plan } = this.call;
+    const heeded = (allowed.results ?? [allowed]).flatMap((part, at) => (startsInside(allowed, part) ? [] : at));
+    if (heeded.length === 0) return;
+    const peek = new Call({ limit: heeded.map((at) => limits[at]), key: heeded.map((at) => keys[at]), cost: 0, plan });
+    await this.core.sender.inTurn(peek, undefined, false, undefined, false).catch(() => {}); // the reservation stands
   }
 
   /** Repeats the check until it is allowed. */
@@ -100,8 +131,10 @@ class Waiter {
     ticket.due = performance.now() + retry + Math.random() * Math.min(spread, (left - retry) / 2);
     if (denial.locked) turns.leave(ticket); // an early check could begin another lockout
     else turns.join(ticket);
-    do await sleep(Math.min(ticket.due - performance.now(), LONGEST_TURN), { signal });
-    while (performance.now() < ticket.due && !turns.holdsUpOthers(ticket));
+    const mayEndEarly = denial.pausedForMs && !denial.locked;
+    const wake = Math.min(ticket.due, mayEndEarly ? performance.now() + LONGEST_PAUSED * (1 - Math.random() / 2) : Infinity);
+    do await sleep(Math.min(wake - performance.now(), LONGEST_TURN), { signal });
+    while (performance.now() < wake && !turns.holdsUpOthers(ticket));
   }
 }
 

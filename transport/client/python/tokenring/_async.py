@@ -12,7 +12,7 @@ from ._check import Call, Costs, Keys, Limits, Result
 from ._errors import Error, RateLimited
 from ._http import FAILURES, READ_SIZE, Exchange
 from ._leases import renewal_interval
-from ._pauses import pause_call
+from ._pauses import Length, pause_call
 from ._queue import MAX_IN_FLIGHT
 from ._settings import Policy, Settings
 from ._steps import Await, Sleep, Spawn, Steps, T
@@ -87,8 +87,8 @@ class AsyncClient(ClientBase):
         """Sleeps until the tokens of a rate, or of several colocated rates, are there. See Client.wait."""
         return await self._run(Waiter(self._core, self._loop().waiters, Call(limit, key, cost, plan, None), timeout).wait())
 
-    async def pause(self, limit: Limits, key: Keys, duration: float | str, *, plan: str | None = None, anchor_day: int | None = None) -> Result:
-        """Pauses a key for all callers, for some seconds or as a Retry-After header says. See Client.pause."""
+    async def pause(self, limit: Limits, key: Keys, duration: Length, *, plan: str | None = None, anchor_day: int | None = None) -> Result:
+        """Pauses a key for all callers, for some seconds or as the headers of a 429 say. See Client.pause."""
         return await self._finish(self._run(self._core.sender.in_turn(pause_call(limit, key, duration, plan, anchor_day))))
 
     @asynccontextmanager

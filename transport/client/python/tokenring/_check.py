@@ -61,6 +61,7 @@ class Decision(TypedDict, total=False):
     node: str
     results: list[Decision]
     repeatable: bool
+    can_pause: bool
     hold_ms: int
     fill_time_ms: int
     fill_times_ms: list[int]

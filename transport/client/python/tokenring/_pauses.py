@@ -3,39 +3,44 @@
 from __future__ import annotations
 
 import math
-import re
 import threading
 import time
+from collections.abc import Mapping
 from dataclasses import dataclass
-from datetime import timezone
-from email.utils import parsedate_to_datetime
+from email.message import Message
 
 from ._check import Call, Keys, Limits, Result
 from ._errors import duration
+from ._retry_after import retry_after
 
 LONGEST_PAUSE = 24 * 3600  # seconds; the limit's max_pause caps it further
 MAX_PAUSES = 4096
+
+Length = float | str | Mapping[str, object] | Message  # seconds, the text of Retry-After, or the headers of a response
 
 
 def pause_call(limit: Limits, key: Keys, length: object, plan: str | None, anchor_day: int | None) -> Call:
     """Returns the request for a pause. Its cost is 0, so that it cannot take a token at any node."""
     call = Call(limit, key, 0, plan, anchor_day)
-    if length is None:
-        raise TypeError('duration: is None: expected seconds, or a Retry-After header with a default, as in headers.get("Retry-After", 1)')
-    seconds = _retry_after(length) if isinstance(length, str) else duration("duration", length)
-    call.mode["pause_ms"] = math.ceil(round(min(seconds, LONGEST_PAUSE) * 1000, 6))  # 2.007 * 1000 exceeds 2007
+    call.mode["pause_ms"] = math.ceil(round(min(_seconds(length), LONGEST_PAUSE) * 1000, 6))  # 2.007 * 1000 exceeds 2007
     return call
 
 
-def _retry_after(header: str) -> float:
-    """Returns the seconds that a Retry-After header asks for. Some vendors send fractions."""
-    if re.fullmatch(r"[0-9]+(\.[0-9]+)?", header.strip()):
-        return float(header)
-    try:
-        date = parsedate_to_datetime(header)
-    except (ValueError, OverflowError):
-        raise ValueError(f"duration: is {header[:64]!r}: expected a Retry-After header, with seconds from 0 on or an HTTP date") from None
-    return max(date.replace(tzinfo=date.tzinfo or timezone.utc).timestamp() - time.time(), 0)
+def _seconds(length: object) -> float:
+    if isinstance(length, str):
+        return retry_after([("Retry-After", length)])
+    if isinstance(length, Message):
+        return retry_after(length.raw_items())  # items() may parse the values
+    if isinstance(length, Mapping):
+        return retry_after(length.items())
+    if not isinstance(length, (int, float)):
+        raise TypeError(f"duration: expected seconds, response.headers or the text of Retry-After, not {type(length).__name__}")
+    return duration("duration", length)
+
+
+def starts_inside(allowed: Result, part: Result) -> bool:
+    """Returns whether a node has granted a start inside the pause of one limit, as it does in shadow mode."""
+    return allowed._body.get("wait_ms", 0) / 1000 < part.paused_for
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,8 +65,8 @@ class Pauses:
             for bucket, cost, part in zip(zip(call.limits, call.keys), call.costs, call.parts(result)):
                 known = self._known.get(bucket)
                 is_newer = not part.degraded and (known is None or sent > known.seen)  # responses can overtake each other
-                starts_inside = granted and cost > 0 and result._body.get("wait_ms", 0) / 1000 < part.paused_for  # as in shadow mode
-                if part.paused_for and not starts_inside:
+                ignores_pause = granted and cost > 0 and starts_inside(result, part)
+                if part.paused_for and not ignores_pause:
                     # The earliest possible end, since a node has rounded up. A reservation for the true end must not fall inside.
                     end = sent + part.paused_for - 0.001
                     self._remember(bucket, max(end, known.end) if known and not is_newer else end)

@@ -50,11 +50,11 @@ class Sender:
         nodes, self.nodes = self.nodes, self._new_nodes()
         nodes.close()
 
-    def in_turn(self, call: Call, held: bool = False, if_late: IfLate | None = None) -> Steps[Result]:
+    def in_turn(self, call: Call, held: bool = False, if_late: IfLate | None = None, learns_degraded: bool = True) -> Steps[Result]:
         """Sends a call when its turn has come.
 
         With held, a node releases the slot if the client has given up. With if_late, it drops the whole check then, and if it has
-        applied it already, if_late gets the exchange.
+        applied it already, if_late gets the exchange. Without learns_degraded, a degraded response is not remembered.
         """
         self.nodes.breaker.admit()
         queue, timer = self._queues[call.settles], Timer(self._settings.timeout)
@@ -67,7 +67,8 @@ class Sender:
         finally:
             queue.leave(timer)
             turn.end()
-        self.denials.learn(call, result, sent)
+        if learns_degraded or not result.degraded:
+            self.denials.learn(call, result, sent)
         return result
 
     def _request(self, call: Call, held: bool, if_late: IfLate | None) -> Request:

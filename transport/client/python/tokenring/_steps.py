@@ -63,7 +63,7 @@ class Spawn:
 
     steps: Steps[None]
     essential: bool = False
-    resumes: bool = False  # they go on with an exchange, so they have to stay on its event loop
+    resumes: bool = False  # they stay on the caller's event loop, as they must to go on with an exchange
 
 
 @dataclass(slots=True)

@@ -10,7 +10,7 @@ from contextlib import AbstractContextManager
 from ._check import Call, Costs, Keys, Limits, Result
 from ._errors import RateLimited
 from ._leases import renewal_interval
-from ._pauses import pause_call
+from ._pauses import Length, pause_call
 from ._settings import Policy, Settings
 from ._steps import Steps, T
 from ._threads import ClientBase
@@ -70,17 +70,20 @@ class Client(ClientBase):
     def wait(self, limit: Limits, key: Keys, *, cost: Costs = 1, plan: str | None = None, timeout: float | None = None) -> Result:
         """Sleeps until the tokens of a rate are there. If that would take more than timeout seconds, it raises RateLimited at once.
 
-        Several rates need colocate_with and one key, and get one start time. If this client learns of a pause that includes the start
-        time, the call reserves again.
+        Several rates need colocate_with and one key, and get one start time. If the key is paused meanwhile, the call reserves again. To
+        find that out, a call that sleeps for more than 250 ms on a limit with max_pause peeks shortly before its start.
         """
         return self._run(Waiter(self._core, self._runner.waiters, Call(limit, key, cost, plan, None), timeout).wait())
 
-    def pause(self, limit: Limits, key: Keys, duration: float | str, *, plan: str | None = None, anchor_day: int | None = None) -> Result:
+    def pause(self, limit: Limits, key: Keys, duration: Length, *, plan: str | None = None, anchor_day: int | None = None) -> Result:
         """Pauses a key for all callers, as after a vendor's 429. It takes nothing, and a repeat is harmless.
 
-        duration is in seconds, or the text of a Retry-After header. The limit's max_pause caps it, and of several limits those that
-        have one are paused. If no node responds, it raises Unavailable, whatever on_failure says. A degraded result means that a node
-        has the pause, and delivers it to the key's owner later.
+        duration is in seconds, or the response's headers, or the text of Retry-After. Of the headers, retry-after-ms counts, or else
+        Retry-After, as seconds or as a date. If neither is usable, the pause lasts one second. The limit's max_pause caps it, and of
+        several limits those that have one are paused.
+
+        If no node responds, it raises Unavailable, whatever on_failure says. A degraded result means that a node has the pause, and
+        delivers it to the key's owner later.
         """
         return self._run(self._core.sender.in_turn(pause_call(limit, key, duration, plan, anchor_day)))
 

@@ -6,15 +6,21 @@ import itertools
 import math
 import random
 import time
+from concurrent.futures import Future
+from contextlib import suppress
 
 from ._check import Call, Result
 from ._core import Core
-from ._errors import RateLimited, duration, invalid
-from ._steps import Sleep, Steps
+from ._errors import Error, RateLimited, duration, invalid
+from ._pauses import starts_inside
+from ._steps import Sleep, Spawn, Steps
 from ._turns import Ticket, Turns
 
 LONGEST_WAIT = 24 * 3600  # seconds that one check asks to wait; the limit's max_wait caps it
 LONGEST_TURN = 1  # seconds between the checks of a call that holds up others, since an unlock or an edit can end its wait early
+LONGEST_PAUSED = 5  # seconds between the checks of a call that a pause denies, for the same reason
+LONGEST_BLIND = 0.25  # seconds that a call sleeps on a reservation without a peek for a pause
+PEEK_LEAD = 0.1  # seconds by which that peek precedes the start, and by which it may delay the start
 
 
 class Waiter:
@@ -36,12 +42,33 @@ class Waiter:
             while True:
                 result = yield from self._reserve()
                 self._turns.leave(self._ticket, result)
-                yield Sleep(self._delay(result))
+                yield from self._await_start(result)
                 # A node does not recall the reservations that it has granted before a pause, and the vendor would refuse them.
                 if self._core.sender.denials.pauses.denial(self._call) is None:
                     return result
         finally:
             self._turns.leave(self._ticket)
+
+    def _await_start(self, allowed: Result) -> Steps[None]:
+        """Sleeps until the start time. Only a peek can show that another process has paused the key meanwhile."""
+        delay = self._delay(allowed)
+        start = time.monotonic() + delay
+        if delay > LONGEST_BLIND and allowed._body.get("can_pause"):
+            yield Sleep(delay - PEEK_LEAD)
+            peeked: Future[None] = Future()
+            yield Spawn(self._peek(allowed, peeked), resumes=True)
+            yield Sleep(min(2 * PEEK_LEAD, self._left), peeked)
+        yield Sleep(max(start - time.monotonic(), 0))
+
+    def _peek(self, allowed: Result, peeked: Future[None]) -> Steps[None]:
+        """Lets the sender learn of a pause. It leaves out limits whose pause the reservation ignores, as each later one would."""
+        call = self._call
+        heeded = [at for at, part in enumerate(call.parts(allowed)) if not starts_inside(allowed, part)]
+        with suppress(Error):  # the reservation stands
+            if heeded:
+                peek = Call([call.limits[at] for at in heeded], [call.keys[at] for at in heeded], 0, call.plan, None)
+                yield from self._core.sender.in_turn(peek, learns_degraded=False)
+        peeked.set_result(None)
 
     def _delay(self, allowed: Result) -> float:
         if allowed.degraded and not _reserved(allowed):
@@ -89,7 +116,10 @@ class Waiter:
             self._turns.leave(self._ticket)
         else:
             self._turns.join(self._ticket)
-        while (seconds := self._ticket.due - time.monotonic()) > 0:
+        wake = self._ticket.due
+        if denial.paused_for and not denial.locked:
+            wake = min(wake, time.monotonic() + LONGEST_PAUSED * random.uniform(0.5, 1))
+        while (seconds := wake - time.monotonic()) > 0:
             yield Sleep(min(seconds, LONGEST_TURN))
             if self._turns.holds_up_others(self._ticket):
                 return
