@@ -198,8 +198,11 @@ func (s *Spec) moveWarnings(before *Spec) []Fault {
 	case before.Concurrent != nil:
 		message += ", and the leases that it holds end"
 	case before.Quota != nil:
-		message += ", and usage reports leave out what it has used so far"
+		message += ", its lockout or pause ends, and usage reports leave out what it has used so far"
+	default:
+		message += ", and its lockout or pause ends"
 	}
+	message += ". If this undoes an earlier move, the old buckets return instead"
 	return []Fault{{Field: "colocate_with", Message: message}}
 }
 

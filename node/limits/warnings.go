@@ -26,6 +26,7 @@ func (s *Spec) Warnings(of *Spec) (all []Fault) {
 	if s.Quota != nil && s.KeepUsage != nil {
 		all = append(all, keepWarnings(*s.Quota, *s.KeepUsage)...)
 	}
+	all = append(all, pauseWarnings(s.Unlimited, s.MaxPause != nil)...)
 	if s.Quota != nil && of != nil && of.Quota != nil && isShorter(*s.Quota, *of.Quota) {
 		all = append(all, Fault{Field: "quota", Message: quote(*s.Quota) + " has a shorter period than the limit's " + quote(*of.Quota) +
 			", so the key gets all of that again if the override is removed"})
@@ -42,7 +43,16 @@ func (e *Entry) warnings(parent *Entry, now time.Time) []Fault {
 	if invalid := e.checkTemporaryPeriod(&parent.Terms, now); invalid != nil {
 		return []Fault{{Field: invalid.field, Message: invalid.err.Error()}}
 	}
-	return append(zoneWarnings(e.Quota, parent.Timezone, e != parent), keepWarnings(e.Quota, e.Extras.Terms().KeepUsage)...)
+	x := e.Extras.Terms()
+	return slices.Concat(zoneWarnings(e.Quota, parent.Timezone, e != parent), keepWarnings(e.Quota, x.KeepUsage), pauseWarnings(e.Unlimited, x.MaxPause != ""))
+}
+
+// pauseWarnings warns if an unlimited limit has max_pause.
+func pauseWarnings(unlimited, hasMaxPause bool) []Fault {
+	if !unlimited || !hasMaxPause {
+		return nil
+	}
+	return []Fault{{Field: "max_pause", Message: "has no effect on unlimited keys, which cannot be paused"}}
 }
 
 // keepWarnings checks keep_usage, the time for which a quota's previous period stays readable. It warns if that is much
