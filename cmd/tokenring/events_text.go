@@ -50,8 +50,8 @@ func (e *event) describe() string {
 	switch e.Type {
 	case "locked":
 		return "locked out until " + localTime(e.Until) + plan
-	case "paused":
-		return "paused until " + localTime(e.Until) + plan
+	case "paused": // an extension of the pause causes no event
+		return "paused until at least " + localTime(e.Until) + plan
 	case "threshold":
 		return fmt.Sprintf("reached %d%% of its quota, %d of %d used%s", e.Percent, e.Used, e.Quota, plan)
 	case "denied":
@@ -70,6 +70,9 @@ func (e *event) describeDenials() string {
 	}
 	if took := e.LastTime.Sub(e.Time).Round(time.Second); took > 0 {
 		text += fmt.Sprint(" in ", took)
+	}
+	if e.Reason == "paused" { // key show prints this too, and there "paused" means that the key is so now
+		return text + ": pause"
 	}
 	return text + ": " + e.Reason + map[string]string{
 		"too_large": fmt.Sprintf(", the cost %d exceeds the limit", e.Cost),

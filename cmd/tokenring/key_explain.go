@@ -121,7 +121,7 @@ func (r recentEvents) addTo(state []byte) []byte {
 // pastLocks rewords events. Scripts search the output of key show for "locked" or "paused" to learn whether a key is so now.
 var pastLocks = strings.NewReplacer(
 	"locked out until", "began a lockout until", ": locked", ": lockout",
-	"paused until", "began a pause until", ": paused", ": pause",
+	"paused until", "began a pause until",
 )
 
 // summary lists the first few events, with the denials of all nodes together.

@@ -56,7 +56,7 @@ function describe(e) {
     case 'locked':
       return `Locked out until ${moment(e.until)}${plan && ', ' + plan}`;
     case 'paused':
-      return `Paused until ${moment(e.until)}${plan && ', ' + plan}`;
+      return `Paused until at least ${moment(e.until)}${plan && ', ' + plan}`;
     case 'threshold':
       return `Reached ${e.percent}% of its quota, ${number(e.used)} of ${number(e.quota)} used${plan && ', ' + plan}`;
     default: // from a newer node
