@@ -131,7 +131,11 @@ func (p *adminPort) askKey(c *cobra.Command, method string, t *keyTarget, suffix
 	}
 	answer, err = p.read(c.Context(), method, path+who.query(), nil, &a, func() bool { return a.valid() })
 	if refusedWith(err, "unavailable") || err == nil && a.Degraded {
-		return a, nil, p.unreachable(c.Context(), method != http.MethodGet)
+		err = p.unreachable(c.Context(), method != http.MethodGet)
+		if suffix == "/lock" { // a second unlock would find no pause, and so clear nothing
+			err = fmt.Errorf("%w. If a pause has ended but its reservations remain, use key reset", err)
+		}
+		return a, nil, err
 	} else if err != nil {
 		return a, nil, p.explainOldRoute(err)
 	}

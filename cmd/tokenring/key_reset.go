@@ -57,7 +57,12 @@ func newKeyUnlock() *cobra.Command {
 		Short: "End the lockout or pause of a key, and keep the usage of a quota",
 		Long: `End the lockout or pause of a key. A quota keeps its usage. A rate or a window
 with a lockout starts anew, since the key's next check would otherwise lock it
-again. Without a lockout, it keeps its usage and its reservations.`,
+again. Without a lockout, it keeps its usage.
+
+If callers have reserved starts up to the end of a pause, the rate is reset too,
+and so are the colocated rates whose reservations reach that far. New checks are
+then allowed at once. Callers that already sleep keep their start times, so the
+rate can be exceeded once.`,
 		Example: `  tokenring key unlock login alice
   tokenring key unlock tokens vendor
   tokenring key unlock login --all`,
@@ -106,7 +111,10 @@ func (p *adminPort) restoreAll(c *cobra.Command, t *keyTarget, suffix string) er
 	if err != nil {
 		return err
 	}
-	var done restored
+	var done struct {
+		restored
+		editNotes
+	}
 	p.patience = time.Hour // there may be millions of keys
 	answer, err := p.read(c.Context(), http.MethodDelete, path, nil, &done, func() bool { return done.Keys != nil })
 	if rejectsField(err, "key") { // a node that does not know all=true requires a key
@@ -125,6 +133,7 @@ func (p *adminPort) restoreAll(c *cobra.Command, t *keyTarget, suffix string) er
 	default:
 		text += ", which ended " + count(done.Unpaused, "pause")
 	}
+	p.passOnWarnings(c, done.editNotes, nil)
 	if done.Billed {
 		warnOfBilled(c, done.Erased, "charge each key its usage with tokenring check --charge: the audit log has that of the first 1000")
 	}

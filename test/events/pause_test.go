@@ -90,9 +90,10 @@ func TestOperatorsSeeAndEndPauses(t *testing.T) {
 			send(t, nodes, 30, harness.Check{Limit: limit, Key: key})
 			expectOnePause(t, n, key, began)
 			expectTally(t, read(t, nodes[1], "key="+key).Events, "paused "+target+": 1", "denied "+target+" paused: 30")
-			expectOutput(t, n, "events --type paused "+target, 0, "paused until 20")
+			expectOutput(t, n, "events --type paused "+target, 0, "paused until at least 20")
+			expectOutput(t, n, "events --type denied "+target, 0, ": pause (")
 			for _, through := range nodes {
-				expectOutput(t, through, "key show "+target, 0, "paused, resumes ", "max_pause 1h", "began a pause until", "denied 30 times")
+				expectOutput(t, through, "key show "+target, 0, "paused, resumes ", "max_pause 1h", "began a pause until at least", "denied 30 times", ": pause (")
 			}
 			expectOutput(t, n, "key show -o json "+target, 0, `"paused_for_ms"`, `"Paused in `+limit)
 			expectNoOutput(t, n, "key show -o json "+target, "locked", "reserved")
@@ -201,6 +202,53 @@ func TestOperatorsSeeAndEndPauses(t *testing.T) {
 		n.Operate("PUT", "/v1/limits/yearly", `{"quota":"10/876000h"}`)
 		expectOutput(t, n, "key unlock yearly stuck", 0, "10 of 10 left", "ended its pause")
 	})
+}
+
+// A rate of 1/s fills in seconds, so only a reset can let a key go on that is reserved half an hour ahead.
+func TestUnlockClearsTheQueueBehindAPause(t *testing.T) {
+	const file = `limits:
+- {name: tokens, rate: 200000/m, burst: 1000, max_wait: 1h, max_pause: 1h}
+- {name: requests, rate: 1/s, burst: 20, max_wait: 1h, colocate_with: tokens}
+- {name: twin, rate: 200000/m, max_wait: 1h, max_pause: 1h, colocate_with: tokens}
+- {name: short, rate: 1/10m, burst: 1, max_wait: 1h, max_pause: 1h, colocate_with: tokens}
+- {name: slow, rate: 1/h, burst: 10, max_wait: 1h, colocate_with: tokens}
+- {name: yearly, quota: 1/876000h, colocate_with: tokens}
+- {name: apart, rate: 1/h, burst: 1, max_wait: 2h}
+`
+	nodes := harness.Start(t, harness.Config{Nodes: 2, Limits: file, Flags: patient}).Nodes()
+	n := nodes[0]
+	reserve := func(key string, limits ...string) {
+		t.Helper()
+		expectAllowed(t, nodes, harness.Check{Limits: limits, Key: key, MaxWaitMS: time.Hour.Milliseconds()})
+	}
+	for i, target := range []string{"key-0", "key-1", "--all"} {
+		key, through := fmt.Sprint("key-", i), nodes[i%2]
+		pause(t, n, "tokens", key)
+		pause(t, n, "twin", key)
+		reserve(key, "requests", "tokens")
+		for _, limit := range []string{"short", "short", "slow", "apart", "apart"} {
+			reserve(key, limit)
+		}
+		expectAllowed(t, nodes, harness.Check{Limit: "yearly", Key: key})
+
+		expectOutput(t, through, "key unlock tokens "+target, 0, "cleared the queue in tokens and requests with", "keep their start times")
+		expectAllowed(t, nodes, harness.Check{Limits: []string{"requests", "tokens"}, Key: key})
+		for limit, state := range map[string]string{"twin": "paused", "short": "reserved", "slow": "9 of 10", "yearly": "0 of 1", "apart": "reserved"} {
+			expectOutput(t, n, "key show "+limit+" "+key, 0, state)
+		}
+		if log := through.Log(); !strings.Contains(log, "limit=requests key="+key+" old=") || !strings.Contains(log, "keep their start times") {
+			t.Errorf("expected the reset of requests in the audit log:\n%s", log)
+		}
+		expectNoOutput(t, n, "key unlock twin "+key, "cleared") // it has no reservations
+		pause(t, n, "short", key)
+		expectOutput(t, n, "key unlock short "+key, 0, "ended its pause", "reserved for the next") // its queue ends before the pause
+	}
+
+	pause(t, n, "tokens", "both")
+	pause(t, n, "twin", "both")
+	reserve("both", "tokens", "twin")
+	expectOutput(t, n, "key unlock twin both", 0, "cleared the queue in twin and tokens with")
+	expectAllowed(t, nodes, harness.Check{Limits: []string{"tokens", "twin"}, Key: "both"})
 }
 
 // A stalled owner applies a pause after its sender has stopped waiting, and then gets it again.

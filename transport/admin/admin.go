@@ -14,6 +14,7 @@
 //	limits_json.go    the JSON form of limits
 //	older_clients.go  guards against older CLIs, which would drop fields that they do not know
 //	keys.go           /v1/keys/{limit}: the state of one key, resets and unlocks
+//	pause_queue.go    the reservations that the unlock of a pause clears
 //	bans_grants.go    the ban and the grant of a key
 //	key_lookup.go     /v1/keys: one key under all limits
 //	verdict.go        the sentence that says whether a key is allowed, and which commands change that

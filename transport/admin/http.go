@@ -135,6 +135,14 @@ func (a auditor) author(r *http.Request) string {
 	return a.tokens.NameOf(r.Header.Get("Authorization"))
 }
 
+// withNote returns an auditor whose lines also have the note.
+func (a auditor) withNote(note string) auditor {
+	if a.logger != nil {
+		a.logger = a.logger.With("note", note)
+	}
+	return a
+}
+
 // audit returns the log for the changes that a request makes.
 func (a auditor) audit(r *http.Request) audit.Log {
 	who := audit.Actor{Via: audit.ViaAdmin, Remote: r.RemoteAddr, Token: a.author(r)}

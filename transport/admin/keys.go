@@ -194,10 +194,15 @@ func (h keyHandler) resetOrUnlock(w http.ResponseWriter, r *http.Request, cost i
 		respondError(w, errStillPaused)
 		return
 	}
+	if total.uncleared > 0 {
+		respondError(w, fmt.Errorf("%w. %s", errUnreachable, unclearedAdvice))
+		return
+	}
 	total.Warnings = resetWarnings(r.URL.Query().Get("key"), cost, &total, a)
 	if h.limits.Isolated() {
 		total.Warnings = []string{"this node has not reached its cluster, so it has not seen the key's usage: the change applies to that when it joins"}
 	}
+	total.noteCleared()
 	h.respond(w, r, a, &total)
 }
 
@@ -249,6 +254,9 @@ type resetTotals struct {
 	Warnings []string `json:"warnings,omitempty"`
 
 	audited, failed int // how many operations were run, and how many of those failed
+
+	cleared   []string // the limits in which clearQueues has reset a bucket
+	uncleared int      // for how many keys an owner has not confirmed that
 }
 
 // maxAudited is how many keys of one request get a line in the audit log.
@@ -263,17 +271,22 @@ func (h keyHandler) applyResets(r *http.Request, checks []node.Check, total *res
 	}
 	// Ignore cancellation: an operation that was sent takes effect even if the caller disconnects, and must be audited.
 	// The limiter has its own timeout.
+	sent := time.Now()
 	responses := h.decide(context.WithoutCancel(r.Context()), append(peeksOf(checks), checks...))
 	for i, c := range checks {
 		before, after := &responses[i], &responses[len(checks)+i]
-		if after.Err != nil || after.Degraded || after.Paused {
-			total.failed++
-		} else {
+		confirmed := after.Err == nil && !after.Degraded && !after.Paused
+		if confirmed {
 			total.add(c.Op(), before, after)
+		} else {
+			total.failed++
 		}
 		total.audited++
 		if after.Err == nil && total.audited <= maxAudited {
 			h.audit(r).Restored(c.Op(), limit, set.LoggedKey(limit, after.Key), before, after)
+		}
+		if confirmed && c.Op() == bucket.OpUnlock && queuesBehindPause(set, before) {
+			*after = h.clearQueues(r, c, before, sent.Add(before.LockedFor), total)
 		}
 	}
 	if e := set.Find(limits.ID{Limit: limit}); e != nil {
@@ -377,6 +390,10 @@ func (h keyHandler) resetOrUnlockAll(w http.ResponseWriter, r *http.Request, cos
 	if err == nil && total.failed > 0 {
 		err = fmt.Errorf("the owners of %d keys did not respond", total.failed)
 	}
+	if total.uncleared > 0 {
+		err = fmt.Errorf("the owners of %d keys did not respond. %s", total.failed+total.uncleared, unclearedAdvice)
+	}
+	total.noteCleared()
 	h.audit(r).RestoredAll(bucket.OpOf(cost, false, bucket.LeaseID{}), limit, total.Keys, total.Erased, err == nil)
 	if err != nil {
 		respond(w, http.StatusServiceUnavailable, errorBody("unavailable",
