@@ -36,6 +36,7 @@ type checkRequest struct {
 	customer
 
 	MaxWait int64  `json:"max_wait_ms,omitempty"`
+	Pause   int64  `json:"pause_ms,omitempty"`
 	DryRun  bool   `json:"dry_run,omitempty"`
 	Window  string `json:"window,omitempty"` // in place of Limit
 }
@@ -52,6 +53,16 @@ func (r checkRequest) encode() ([]byte, error) {
 		checkRequest
 		Cost *int64 `json:"cost,omitempty"` // hides the other
 	}{checkRequest: r})
+}
+
+// refunds reports whether a cost is negative.
+func (r *checkRequest) refunds() bool {
+	return r.Cost < 0 || slices.ContainsFunc(r.Costs, func(cost int64) bool { return cost < 0 })
+}
+
+// peeks reports whether all costs are 0.
+func (r *checkRequest) peeks() bool {
+	return r.Cost == 0 || r.Costs != nil && !slices.ContainsFunc(r.Costs, func(cost int64) bool { return cost != 0 })
 }
 
 // A costList is the value of --costs.
@@ -105,6 +116,7 @@ func newCheck() *cobra.Command {
 		limit   limitFlag
 		request checkRequest
 		wait    waitFlag
+		pause   string
 		format  string
 	)
 	c := &cobra.Command{
@@ -125,7 +137,12 @@ With --wait, the command reserves the tokens of a rate and sleeps until they are
 there, as in "tokenring check vendor acme --wait && curl ...". If that would
 take longer than --wait=DURATION, the check is denied at once. Beyond the
 limit's max_wait, the command sleeps and checks again. An interrupt ends it
-with exit code 2, and a reservation is not refunded.
+with exit code 2, and a reservation is not refunded. Several rates can wait
+together if they are colocated: see colocate_with.
+
+With --pause, the command takes nothing and stops all callers of the key, as
+after a vendor's 429. The limit's max_pause caps the duration. The exit code is
+0 if a node has taken the pause, and 1 if it pauses nobody, as in shadow mode.
 
 With --dry-run, the exit code and the wait are those of one real check. The
 command takes nothing, and neither sleeps nor checks again.`,
@@ -139,6 +156,8 @@ command takes nothing, and neither sleeps nor checks again.`,
   tokenring check requests,tokens acme --costs 1,500
   tokenring check vendor acme --wait
   tokenring check vendor acme --wait=30s
+  tokenring check requests,tokens acme --costs 1,900 --wait
+  tokenring check vendor acme --pause 30s
   tokenring check login alice --dry-run
   tokenring check alice --window 5/15m`,
 		Annotations: exits("0 allowed, 1 denied, 2 error"),
@@ -150,7 +169,7 @@ command takes nothing, and neither sleeps nor checks again.`,
 			if c.Flags().Changed("cost") && request.Costs != nil {
 				return &exitError{codeFailed, errors.New("--cost and --costs exclude each other: expected one cost for all limits or a cost for each")}
 			}
-			if err := cmp.Or(wait.validate(&request), request.validateMode(c)); err != nil {
+			if err := cmp.Or(request.setPause(c, pause), wait.validate(&request), request.validateMode(c)); err != nil {
 				return &exitError{codeFailed, err}
 			}
 			return nil
@@ -174,6 +193,7 @@ command takes nothing, and neither sleeps nor checks again.`,
 	c.Flags().BoolVar(&request.Charge, "charge", false, "record tokens that were already spent, even beyond the limit; the exit code is then 0")
 	c.Flags().StringVar(&request.Period, "period", "", "with a negative cost, refund only in the quota period with this `id`, as shown by -o json")
 	wait.addTo(c)
+	c.Flags().StringVar(&pause, "pause", "", "pause the key for this `duration`, and take nothing; the limit needs max_pause")
 	c.Flags().BoolVar(&request.DryRun, "dry-run", false, "report what the check would get, and take nothing")
 	c.Flags().StringVar(&request.Window, "window", "", "inline sliding window in place of a limit, as `hits/duration` such as 5/15m")
 	addOutput(c, &format)
@@ -181,10 +201,28 @@ command takes nothing, and neither sleeps nor checks again.`,
 	return c
 }
 
+// setPause turns the request into a pause if --pause is given. text is the value of that flag.
+func (r *checkRequest) setPause(c *cobra.Command, text string) error {
+	if !c.Flags().Changed("pause") {
+		return nil
+	}
+	for _, other := range []string{"cost", "costs", "charge", "period", "wait", "dry-run", "window"} {
+		if c.Flags().Changed(other) {
+			return fmt.Errorf("--pause excludes --%s, since a pause takes nothing: expected %s LIMIT KEY --pause DURATION", other, c.CommandPath())
+		}
+	}
+	d, err := input.Duration(text)
+	if err != nil || d < time.Millisecond {
+		return fmt.Errorf("invalid --pause %q: expected a duration of at least 1ms such as 30s; key unlock ends a pause", text)
+	}
+	r.Cost, r.Pause = 0, d.Milliseconds()
+	return nil
+}
+
 // validateMode returns an error if --dry-run or --window contradicts the rest of the command line.
 func (r *checkRequest) validateMode(c *cobra.Command) error {
 	switch {
-	case r.DryRun && (r.Charge || r.Cost < 0 || slices.ContainsFunc(r.Costs, func(cost int64) bool { return cost < 0 })):
+	case r.DryRun && (r.Charge || r.refunds()):
 		return errors.New("--dry-run excludes --charge and a negative cost, which always apply: expected a check that can be denied")
 	case c.Flags().Changed("window") && r.Window == "":
 		return errors.New("--window is empty: expected hits per duration such as 5/15m")
@@ -194,7 +232,7 @@ func (r *checkRequest) validateMode(c *cobra.Command) error {
 	return nil
 }
 
-// check makes a check, prints the answer and reports whether the check was allowed.
+// check makes a check, prints the answer and reports whether the check was allowed, or the pause taken.
 func check(c *cobra.Command, addr *address, request checkRequest, wait waitFlag, format string) (bool, error) {
 	if err := addr.resolve(c); err != nil {
 		return false, err
@@ -206,6 +244,10 @@ func check(c *cobra.Command, addr *address, request checkRequest, wait waitFlag,
 	if addr.hint == "key-names-limit" && request.Window == "" {
 		warn(c, "%[1]s is the name of a limit, but was checked as a key of the limit default: expected %[2]s %[1]s KEY, or --limit default",
 			printable(request.Key), c.CommandPath())
+	}
+	if request.Pause > 0 { // "allowed" says nothing about a pause
+		a = a.longestPaused()
+		a.Allowed = new(a.PausedFor > 0 || a.Degraded)
 	}
 	// Scripts read the output of checks without the newer flags, and a further line with "allowed" would mislead them.
 	asked := request.Costs != nil || request.given()
@@ -246,6 +288,16 @@ func (a checkAnswer) valid() bool {
 	return a.Allowed != nil && !slices.ContainsFunc(a.Results, func(r checkAnswer) bool { return !r.valid() })
 }
 
+// longestPaused returns the answer with the limit and the node of its longest pause, if it has several limits.
+func (a checkAnswer) longestPaused() checkAnswer {
+	for _, r := range a.Results {
+		if r.PausedFor > 0 && r.PausedFor >= a.PausedFor {
+			a.Limit, a.Plan, a.Node, a.PausedFor = r.Limit, r.Plan, r.Node, r.PausedFor
+		}
+	}
+	return a
+}
+
 // line returns the answer as one line for people.
 func (a checkAnswer) line(request *checkRequest, withUsed bool) string {
 	return fmt.Sprintf("%s (limit %s%s, node %s)", a.outcome(request, withUsed), a.Limit, a.planNote(), a.Node)
@@ -255,7 +307,7 @@ func (a checkAnswer) line(request *checkRequest, withUsed bool) string {
 func (a checkAnswer) itemized(request *checkRequest) (lines string) {
 	for _, r := range a.Results {
 		outcome := r.outcome(request, true)
-		if !request.Charge && !request.DryRun && !*a.Allowed && *r.Allowed {
+		if request.Pause == 0 && !request.Charge && !request.DryRun && !*a.Allowed && *r.Allowed {
 			outcome = "not charged, " + r.figures(true) // another limit has denied the check
 		}
 		lines += fmt.Sprintf("\n  %s%s: %s", r.Limit, r.planNote(), outcome)
@@ -275,6 +327,12 @@ func (a checkAnswer) planNote() string {
 func (a checkAnswer) outcome(request *checkRequest, withUsed bool) string {
 	verdict, charged := "denied", request.Charge
 	switch {
+	case request.Pause > 0 && a.PausedFor > 0:
+		return "paused, resumes " + when(a.PausedFor, time.Now())
+	case request.Pause > 0 && a.Degraded:
+		return "accepted, and paused when the key's owner decides again"
+	case request.Pause > 0:
+		return "no pause: the limit is in shadow mode or lacks max_pause, or the key is unlimited, blocked or locked out"
 	case charged && a.Degraded:
 		return "accepted, and charged when the key's owner decides again"
 	case charged && (a.Locked || a.Banned || a.PausedFor > 0):

@@ -58,10 +58,8 @@ func (w *waitFlag) validate(r *checkRequest) error {
 		return nil
 	case r.Window != "":
 		return errors.New("--wait and --window exclude each other, since only a rate has reservations: expected the name of a rate limit")
-	case len(splitLimits(r.Limit)) > 1 || r.Costs != nil:
-		return errors.New("--wait excludes several limits and --costs, since waiting for the slowest would bunch up the others: expected one limit")
-	case r.Charge || r.Cost <= 0:
-		return errors.New("--wait excludes --charge, a peek and a refund, which never wait: expected a positive --cost")
+	case r.Charge || r.refunds() || r.peeks():
+		return errors.New("--wait excludes --charge, a peek and a refund, which never wait: expected a positive --cost or --costs")
 	}
 	return nil
 }
