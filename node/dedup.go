@@ -23,16 +23,6 @@ import (
 //
 // So ids need to be neither replicated nor saved. An operation on a quota that is used for billing (keep_usage) is
 // resent for up to a day, until its receiver is known to have exited: see package gaps.
-//
-// If a check is denied while its take from a quota is in doubt, and that take is not owed, it is cancelled (Take.Cancel).
-// The cancellation has the same id and the same receiver, and is resent for as long:
-//
-//	The receiver                                    Result
-//	has applied the id                              it says so, and the sender owes a refund to the current owner
-//	has not applied it                              it refuses the id for good
-//	has forgotten the id, or does not respond       nothing, since it is not known that anything has counted
-//
-// Other kinds of limits recover by themselves, and the late refund of a rate could exceed its burst (invariant I2).
 
 // markInDoubt sets Take.Repeat on the takes that may have been applied without a response, and clears it on those whose
 // outcome is known. sent is the time for OpID.Sent, which only Redis needs.

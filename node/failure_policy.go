@@ -9,7 +9,6 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/internal/fallback"
 	"github.com/tokenring/tokenring/node/limits"
-	"github.com/tokenring/tokenring/node/protocol"
 )
 
 // degradedRetryAfter is the RetryAfter in the answer to a check that a failure policy has denied.
@@ -54,59 +53,6 @@ func (n *Node) applyPolicies(ctx context.Context, b *batch, g *group, positions 
 		n.decideInRedis(ctx, forRedis, deadline)
 	}
 	n.cancelDenied(b, g, revocable)
-}
-
-// A span is the start and the end of one take in a group, or of several linked ones.
-type span struct{ begin, end int }
-
-// revocableTakes returns the checks of a group that may have counted in a quota without a response. It leaves out those
-// that their owner is known to deny, so that a flood on an exhausted key causes no cancellations.
-func (n *Node) revocableTakes(b *batch, g *group) (all []span) {
-	if b.purpose != fallback.Check || !n.ownersCancel() {
-		return nil
-	}
-	for begin, end := 0, 0; begin < len(g.takes); begin = end {
-		end += bucket.LinkedPrefix(g.takes[begin:])
-		revocable, futile := false, false
-		for i := begin; i < end; i++ {
-			t := &g.takes[i]
-			revocable = revocable || isRevocable(t)
-			futile = futile || (canDeny(t, &b.answers[g.positions[i]]) && (t.Cost > t.Limit.Burst() || n.recentDenials.Has(t)))
-		}
-		if revocable && !futile {
-			all = append(all, span{begin, end})
-		}
-	}
-	return all
-}
-
-// ownersCancel reports whether the receivers of takes understand cancellations. Redis and older nodes do not.
-func (n *Node) ownersCancel() bool {
-	return n.config.Holders != nil && n.receiversDeduplicate() && n.protocol.Load() >= protocol.Cancellations
-}
-
-func isRevocable(t *bucket.Take) bool {
-	return t.Repeat && t.Op() == bucket.OpTake && t.Limit.IsQuota()
-}
-
-// canDeny reports whether the denial of a take denies its check, and stops the takes that it is linked with.
-func canDeny(t *bucket.Take, a *Answer) bool { return t.Op().Consumes() && !t.Charge && !a.Shadow }
-
-// cancelDenied queues a cancellation for each revocable take of the checks that were denied. A take that is owed needs
-// none: it counts once in any case, and the rollback of its check refunds it.
-func (n *Node) cancelDenied(b *batch, g *group, checks []span) {
-	for _, check := range checks {
-		denied := false
-		for i := check.begin; i < check.end; i++ {
-			a := &b.answers[g.positions[i]]
-			denied = denied || (canDeny(&g.takes[i], a) && !a.Allowed)
-		}
-		for i := check.begin; denied && i < check.end; i++ {
-			if isRevocable(&g.takes[i]) && b.answers[g.positions[i]].undoPurpose == fallback.UndoPolicy {
-				n.owed.Cancel(g.takes[i], g.begin)
-			}
-		}
-	}
 }
 
 // applyAllPolicies answers all takes of a batch by their failure policies, without calling any owner.

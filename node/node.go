@@ -39,6 +39,7 @@
 //	failure_policy.go  answering without an owner, as package internal/fallback decides
 //	health.go          circuit breakers, probes and slow peers
 //	dedup.go           deduplication of resent operations
+//	cancel.go          undoing the quota usage of checks that were denied while their owner was late
 //	owed.go            late delivery of operations that were answered without their owner ("owed" operations)
 //	multilimit.go      checks of several limits that are allowed together or not at all
 //	colocated.go       such checks that one owner decides in one step

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 	"sort"
-	"sync"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -30,66 +29,6 @@ func (n *Node) settleOnce() {
 		n.sendAllOwed(context.Background())
 	}
 	n.retryNotices(context.Background(), false)
-}
-
-// cancellationsPerRound is how many cancellations a node gets in one settleInterval. It is probably overloaded already.
-const cancellationsPerRound = 256
-
-// sendCancellations makes one attempt to cancel takes in doubt (see dedup.go), and reports whether refunds are owed as a
-// result. Neither Settle nor Close waits for it.
-func (n *Node) sendCancellations() (owesRefunds bool) {
-	due := n.owed.WithdrawCancellations()
-	if len(due) == 0 {
-		return false
-	}
-	groups := n.groupCancellations(due)
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	go func() {
-		select {
-		case <-n.stop:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
-	var calls sync.WaitGroup
-	for i := range groups {
-		calls.Go(func() { n.send(ctx, n.config.Budget, &groups[i]) })
-	}
-	calls.Wait()
-	for _, g := range groups {
-		for j, i := range g.positions {
-			if o := &g.outs[j]; o.Err != nil {
-				n.owed.AddCancellation(due[i])
-			} else if o.Allowed {
-				n.owed.Refund(due[i], o.Period)
-				owesRefunds = true
-			}
-		}
-	}
-	return owesRefunds
-}
-
-// groupCancellations groups the cancellations of one round by their receivers. group.positions has their indexes in due.
-// It drops those that have expired, and puts the rest back into the queue.
-func (n *Node) groupCancellations(due []debts.Debt) []group {
-	var b batch
-	resendFor := map[uint64]time.Duration{}
-	for i := range due {
-		d := &due[i]
-		isFull := func(g group) bool { return g.to == d.ID.To && len(g.takes) == cancellationsPerRound }
-		switch {
-		case !n.shouldResend(d, resendFor):
-		case slices.ContainsFunc(b.groups, isFull):
-			n.owed.AddCancellation(*d)
-		default:
-			t := peekOf(d.Take)
-			t.ID, t.Repeat, t.Cancel = d.ID, true, true
-			t.Age = time.Since(d.OwedAt)
-			b.add(ownership.Route{To: d.ID.To}, i, &t)
-		}
-	}
-	return b.groups
 }
 
 // Settle sends the charges, refunds and releases that their owners have not confirmed, until none is left or ctx ends.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/internal/dedup"
@@ -70,45 +69,6 @@ func (n *Node) takeDeduplicated(ctx context.Context, takes []bucket.Take, outs [
 		}
 	}
 	return 1
-}
-
-// serveCancellations answers from this node's receipts whether cancelled takes have counted, even if their partitions
-// have moved since. It changes no bucket, so the sender may ask again.
-//
-// A receipt has no time. But Age says when the take was sent, and neither message counts after more than the timeout on
-// the network: see isTooLate in package peer. If a period has ended within that margin, the take gets no refund.
-func (n *Node) serveCancellations(takes []bucket.Take, outs []bucket.Outcome) {
-	for i := range takes {
-		t := &takes[i]
-		outs[i] = bucket.Outcome{}
-		if !n.receipts.Cancel(t.ID) || !t.Limit.IsQuota() {
-			continue
-		}
-		sent := n.now().Add(-t.Age)
-		if period := periodOf(t, sent.Add(-n.config.Budget)); period == periodOf(t, sent.Add(n.config.Budget)) {
-			outs[i].Allowed, outs[i].Period = true, period
-		}
-	}
-}
-
-// now returns the time by which buckets count their periods.
-func (n *Node) now() time.Time {
-	if n.config.Clock == nil {
-		return time.Now()
-	}
-	return n.config.Clock.Now()
-}
-
-// periodOf returns an id by which a refund reaches the period of a take at a time. If the bucket may have a billing day
-// of its own, that is the greatest id of all billing days, which lies in each of their periods.
-func periodOf(t *bucket.Take, at time.Time) bucket.PeriodID {
-	period := t.Limit.PeriodAt(at)
-	for day := 1; t.Tier.KeepsDay && day <= bucket.MaxAnchorDay; day++ {
-		if l, err := t.Limit.WithBilling(bucket.Billing{AnchorDay: day}); err == nil {
-			period = max(period, l.PeriodAt(at))
-		}
-	}
-	return period
 }
 
 // takeOwned decides the takes whose partitions this node owns. The others get a MovedError, or bucket.ErrFrozen (try

@@ -1,0 +1,177 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/internal/debts"
+	"github.com/tokenring/tokenring/node/internal/fallback"
+	"github.com/tokenring/tokenring/node/ownership"
+	"github.com/tokenring/tokenring/node/protocol"
+)
+
+// If a check is denied while its take from a quota is in doubt, and that take is not owed, it is cancelled (Take.Cancel).
+// The cancellation has the same id and the same receiver, and is resent for as long as the take would be (see dedup.go):
+//
+//	The receiver                                    Result
+//	has applied the id                              it says so, and the sender owes a refund to the current owner
+//	has not applied it                              it refuses the id for good
+//	has forgotten the id, or does not respond       nothing, since it is not known that anything has counted
+//
+// Other kinds of limits recover by themselves, and the late refund of a rate could exceed its burst (invariant I2).
+
+// A span is the start and the end of one take in a group, or of several linked ones.
+type span struct{ begin, end int }
+
+// revocableTakes returns the checks of a group that may have counted in a quota without a response. It leaves out those
+// that their owner is known to deny, so that a flood on an exhausted key causes no cancellations.
+func (n *Node) revocableTakes(b *batch, g *group) (all []span) {
+	if b.purpose != fallback.Check || !n.ownersCancel() {
+		return nil
+	}
+	for begin, end := 0, 0; begin < len(g.takes); begin = end {
+		end += bucket.LinkedPrefix(g.takes[begin:])
+		revocable, futile := false, false
+		for i := begin; i < end; i++ {
+			t := &g.takes[i]
+			revocable = revocable || isRevocable(t)
+			isExhausted := t.Cost > t.Limit.Burst() || n.recentDenials.Has(t)
+			futile = futile || (isExhausted && canDeny(t, &b.answers[g.positions[i]]))
+		}
+		if revocable && !futile {
+			all = append(all, span{begin, end})
+		}
+	}
+	return all
+}
+
+// ownersCancel reports whether the receivers of takes understand cancellations. Redis and older nodes do not.
+func (n *Node) ownersCancel() bool {
+	return n.config.Holders != nil && n.receiversDeduplicate() && n.protocol.Load() >= protocol.Cancellations
+}
+
+func isRevocable(t *bucket.Take) bool {
+	return t.Repeat && t.Op() == bucket.OpTake && t.Limit.IsQuota()
+}
+
+// canDeny reports whether the denial of a take denies its check, and stops the takes that it is linked with.
+func canDeny(t *bucket.Take, a *Answer) bool { return t.Op().Consumes() && !t.Charge && !a.Shadow }
+
+// cancelDenied queues a cancellation for each revocable take of the checks that were denied. A take that is owed needs
+// none: it counts once in any case, and the rollback of its check refunds it.
+func (n *Node) cancelDenied(b *batch, g *group, checks []span) {
+	for _, check := range checks {
+		denied := false
+		for i := check.begin; i < check.end; i++ {
+			a := &b.answers[g.positions[i]]
+			denied = denied || (canDeny(&g.takes[i], a) && !a.Allowed)
+		}
+		for i := check.begin; denied && i < check.end; i++ {
+			if isRevocable(&g.takes[i]) && b.answers[g.positions[i]].undoPurpose == fallback.UndoPolicy {
+				n.owed.Cancel(g.takes[i], g.begin)
+			}
+		}
+	}
+}
+
+// cancellationsPerRound is how many cancellations a node gets in one settleInterval. It is probably overloaded already.
+const cancellationsPerRound = 256
+
+// sendCancellations makes one attempt to cancel takes in doubt, and reports whether refunds are owed as a
+// result. Neither Settle nor Close waits for it.
+func (n *Node) sendCancellations() (owesRefunds bool) {
+	due := n.owed.WithdrawCancellations()
+	if len(due) == 0 {
+		return false
+	}
+	groups := n.groupCancellations(due)
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	go func() {
+		select {
+		case <-n.stop:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	var calls sync.WaitGroup
+	for i := range groups {
+		calls.Go(func() { n.send(ctx, n.config.Budget, &groups[i]) })
+	}
+	calls.Wait()
+	for _, g := range groups {
+		for j, i := range g.positions {
+			if o := &g.outs[j]; o.Err != nil {
+				n.owed.AddCancellation(due[i])
+			} else if o.Allowed {
+				n.owed.Refund(due[i], o.Period)
+				owesRefunds = true
+			}
+		}
+	}
+	return owesRefunds
+}
+
+// groupCancellations groups the cancellations of one round by their receivers. group.positions has their indexes in due.
+// It drops those that have expired, and puts the rest back into the queue.
+func (n *Node) groupCancellations(due []debts.Debt) []group {
+	var b batch
+	resendFor := map[uint64]time.Duration{}
+	for i := range due {
+		d := &due[i]
+		isFull := func(g group) bool { return g.to == d.ID.To && len(g.takes) == cancellationsPerRound }
+		switch {
+		case !n.shouldResend(d, resendFor):
+		case slices.ContainsFunc(b.groups, isFull):
+			n.owed.AddCancellation(*d)
+		default:
+			t := peekOf(d.Take)
+			t.ID, t.Repeat, t.Cancel = d.ID, true, true
+			t.Age = time.Since(d.OwedAt)
+			b.add(ownership.Route{To: d.ID.To}, i, &t)
+		}
+	}
+	return b.groups
+}
+
+// serveCancellations answers from this node's receipts whether cancelled takes have counted, even if their partitions
+// have moved since. It changes no bucket, so the sender may ask again.
+//
+// A receipt has no time. But Age says when the take was sent, and neither message counts after more than the timeout on
+// the network: see isTooLate in package peer. If a period has ended within that margin, the take gets no refund.
+func (n *Node) serveCancellations(takes []bucket.Take, outs []bucket.Outcome) {
+	for i := range takes {
+		t := &takes[i]
+		outs[i] = bucket.Outcome{}
+		if !n.receipts.Cancel(t.ID) || !t.Limit.IsQuota() {
+			continue
+		}
+		sent := n.now().Add(-t.Age)
+		if period := periodOf(t, sent.Add(-n.config.Budget)); period == periodOf(t, sent.Add(n.config.Budget)) {
+			outs[i].Allowed, outs[i].Period = true, period
+		}
+	}
+}
+
+// now returns the time by which buckets count their periods.
+func (n *Node) now() time.Time {
+	if n.config.Clock == nil {
+		return time.Now()
+	}
+	return n.config.Clock.Now()
+}
+
+// periodOf returns an id by which a refund reaches the period of a take at a time. If the bucket may have a billing day
+// of its own, that is the greatest id of all billing days, which lies in each of their periods.
+func periodOf(t *bucket.Take, at time.Time) bucket.PeriodID {
+	period := t.Limit.PeriodAt(at)
+	for day := 1; t.Tier.KeepsDay && day <= bucket.MaxAnchorDay; day++ {
+		if l, err := t.Limit.WithBilling(bucket.Billing{AnchorDay: day}); err == nil {
+			period = max(period, l.PeriodAt(at))
+		}
+	}
+	return period
+}
