@@ -36,6 +36,8 @@ func TestDenialsAreFoldedAndExpire(t *testing.T) {
 		time.Sleep(2 * time.Hour)
 		c.expect(Query{Cursor: current}, "")
 		c.expect(Query{Cursor: c.expect(Query{Cursor: stale}, "!expired")}, "")
+		c.nodes[0].mu.Lock() // the log expires its events in the background
+		defer c.nodes[0].mu.Unlock()
 		if s := c.nodes[0].store; s.pools[0].bytes != 0 || len(s.streams)+len(s.open.records) > 0 {
 			t.Errorf("%d bytes, %d limits and %d keys are left", s.pools[0].bytes, len(s.streams), len(s.open.records))
 		}
