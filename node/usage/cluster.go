@@ -48,10 +48,13 @@ type ClusterConfig struct {
 	Reader     *Reader // of this node
 	Routes     Routes
 	Peers      Peers
-	PageBytes  int // 0 for MaxPageBytes
-	// PartitionOf returns the partition that a key has under a limit. Buckets in any other are not listed. If it is
-	// nil, all are.
-	PartitionOf func(limit, key string) int
+	PageBytes  int    // 0 for MaxPageBytes
+	Placer     Placer // buckets outside the partition that it names are not listed; if it is nil, all are
+}
+
+// A Placer knows the partition that a key has under a limit.
+type Placer interface {
+	Partition(limit, key string) int
 }
 
 type cluster struct{ ClusterConfig }
@@ -255,12 +258,12 @@ func (b *batch) addTo(p *Page, left *int) {
 // appendInPlace appends those rows of the cursor's partition whose keys belong there. An edit of colocate_with leaves
 // the others behind: no check reaches their buckets, which stay until they expire.
 func (b *batch) appendInPlace(to, rows []bucket.KeyUsage) []bucket.KeyUsage {
-	if b.PartitionOf == nil {
+	if b.Placer == nil {
 		return append(to, rows...)
 	}
 	placement := cmp.Or(b.cursor.ColocateWith, b.filter.Name)
 	for i := range rows {
-		if b.PartitionOf(placement, rows[i].Key) == b.cursor.Partition {
+		if b.Placer.Partition(placement, rows[i].Key) == b.cursor.Partition {
 			to = append(to, rows[i])
 		} else {
 			b.cursor.Moved = true

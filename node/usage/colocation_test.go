@@ -20,7 +20,7 @@ func TestListingsOmitBucketsFromBeforeAMove(t *testing.T) {
 	for before, after := range map[string]string{inOwnPartitions: colocated, colocated: inOwnPartitions} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newTestCluster(t, before, 10_000)
-			c.placement = partitionOf
+			c.placement = placerFunc(partitionOf)
 			old := c.fill("api", 200)
 			if r := c.export(Query{Limit: "api"}, nil); !maps.Equal(r.used, old) || r.gaps != nil {
 				t.Errorf("before the move: %d keys, gaps %v", len(r.used), r.gaps)
@@ -56,7 +56,7 @@ func TestListingsOmitBucketsFromBeforeAMove(t *testing.T) {
 func TestMoveDuringAnExportRepeatsNoKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, inOwnPartitions, 10_000)
-		c.placement = partitionOf
+		c.placement = placerFunc(partitionOf)
 		used := c.fill("api", 200)
 		r := c.export(Query{Limit: "api"}, func() { // export fails on a repeated key
 			c.setLimits(colocated)
@@ -67,3 +67,7 @@ func TestMoveDuringAnExportRepeatsNoKey(t *testing.T) {
 		}
 	})
 }
+
+type placerFunc func(limit, key string) int
+
+func (f placerFunc) Partition(limit, key string) int { return f(limit, key) }

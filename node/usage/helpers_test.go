@@ -26,8 +26,8 @@ type testCluster struct {
 	t         *testing.T
 	set       *limits.Set
 	pageBytes int
-	placement func(limit, key string) int // nil if the test chooses partitions freely
-	stores    [4]*bucket.Store            // by boot
+	placement Placer           // nil if the test chooses partitions freely
+	stores    [4]*bucket.Store // by boot
 
 	mu     sync.Mutex // guards what follows
 	routes [partitions]uint64
@@ -124,7 +124,7 @@ func (c *testCluster) reader(boot uint64) *Reader {
 func (c *testCluster) lister(boot uint64) *Lister {
 	return c.listerOf(NewCluster(ClusterConfig{
 		ID: c.ID(boot), Boot: boot, Partitions: partitions, Reader: c.reader(boot), Routes: c, Peers: c, PageBytes: c.pageBytes,
-		PartitionOf: c.placement,
+		Placer: c.placement,
 	}))
 }
 

@@ -170,7 +170,7 @@ func (b *clusterBackend) newUsageLister(c usage.Config) (*usage.Lister, peer.Usa
 	})
 	c.Source = usage.NewCluster(usage.ClusterConfig{
 		ID: n.config.ID, Boot: b.incarnation, Partitions: ring.Partitions, Reader: reader, Routes: b.Keeper, Peers: n.pool,
-		PartitionOf: ring.Partition,
+		Placer: hashPlacer{},
 	})
 	c.Gaps = b.usageGaps
 	c.Accept = b.AcceptGap
@@ -334,3 +334,8 @@ func (*redisBackend) Start()                               {}
 func (*redisBackend) Leave(context.Context) error          { return nil }
 func (*redisBackend) finishHandover(context.Context) error { return nil }
 func (*redisBackend) Close(context.Context) error          { return nil }
+
+// hashPlacer is the [usage.Placer] of a cluster.
+type hashPlacer struct{}
+
+func (hashPlacer) Partition(limit, key string) int { return ring.Partition(limit, key) }
