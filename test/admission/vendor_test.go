@@ -70,6 +70,7 @@ var (
 	usedOne                  = state{used: 1}
 	yes, no, invalid         = response{verdict: allowed}, response{verdict: denied}, response{verdict: refused}
 	hasPaused, deniedByPause = response{verdict: allowed, pause: 1}, response{verdict: denied, pause: 1, retry: 1}
+	startsAfterPause         = response{verdict: allowed, wait: 1, pause: 1}
 )
 
 func pauseRows() []vendorRow {
@@ -87,13 +88,12 @@ func pauseRows() []vendorRow {
 		{"pause in a lockout", of("co-locking").pausing(hourMS), pair{lockedOut}, pair{lockedOut}, response{verdict: allowed, locked: true}},
 		{"pause of a banned key", of("co-banned").pausing(hourMS), pair{}, pair{}, hasPaused},
 		{"pause beside a ban", of("co-banned", "lead").pausing(hourMS), pair{}, pair{unused, paused}, hasPaused},
-		{"pause in shadow mode", of("co-trial").pausing(hourMS), pair{}, pair{paused}, hasPaused},
+		{"pause in shadow mode", of("co-trial").pausing(hourMS), pair{}, pair{paused}, yes},
 		{"paused key in shadow mode", of("co-trial"), pair{paused}, pair{paused}, yes},
 		{"beside a paused key in shadow mode", of("co-rate", "co-trial"), pair{unused, paused}, pair{usedOne, paused}, yes},
 		{"paused key with two owners", of("quota", "lead"), pair{unused, paused}, pair{unused, paused}, deniedByPause},
 		{"wait within a pause", of("lead").waiting(1000), pair{paused}, pair{paused}, deniedByPause},
-		{"wait for the end of a pause", of("lead").waiting(2 * hourMS), pair{paused}, pair{{used: size + 1, paused: true}},
-			response{verdict: allowed, wait: 1, pause: 1}},
+		{"wait for the end of a pause", of("lead").waiting(2 * hourMS), pair{paused}, pair{paused}, startsAfterPause},
 	}
 	for _, limit := range []string{"lead", "co-quota", "co-window", "co-locking"} {
 		rows = append(rows,
@@ -138,7 +138,7 @@ func jointWaitRows() []vendorRow {
 		{"dry run of a wait", both.dry(), pair{exhausted}, pair{exhausted}, waits},
 		{"wait beyond max_wait_ms", both.waiting(1000), pair{exhausted}, pair{exhausted}, no},
 		{"wait beyond the shorter max_wait", both.costing(3, 1), pair{exhausted}, pair{exhausted}, no},
-		{"wait for the end of a pause", both, pair{paused}, pair{{used: size + 1, paused: true}, two}, response{verdict: allowed, wait: 1, pause: 1}},
+		{"wait for the end of a pause", both, pair{paused}, pair{paused, two}, startsAfterPause},
 		{"wait beside a ban", of("lead", "co-banned").waiting(hourMS), pair{exhausted}, pair{exhausted}, no},
 		{"no wait for shadow mode", of("lead", "co-trial").waiting(hourMS), pair{unused, exhausted}, pair{usedOne, inDebt}, yes},
 	}
@@ -217,13 +217,17 @@ func (r vendorRow) run(t *testing.T, c cell, operator, s *session) {
 		if b.operator != nil {
 			after[i] = b.stateBehindPause()
 		}
+		if b.Limit == "co-trial" && expectedAfter[i].paused { // shadow mode reports no pause, only the tokens that one would withhold
+			expectedAfter[i] = exhausted
+		}
 	}
 	if got != expected || after != expectedAfter {
 		t.Errorf("%s on %v over %s by %s: %+v and %+v, expected %+v and %+v", r.name, r.call.Limits, c.front.name, s.name, got, after, expected, expectedAfter)
 	}
 }
 
-// stateBehindPause ends the pause of a bucket, if it has one, to see what was taken meanwhile.
+// stateBehindPause ends the pause of a bucket, if it has one, to see what was taken meanwhile. The unlock
+// clears reservations that start after the pause.
 func (b target) stateBehindPause() state {
 	s := b.state()
 	if s.paused {
