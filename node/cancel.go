@@ -13,8 +13,9 @@ import (
 	"github.com/tokenring/tokenring/node/protocol"
 )
 
-// If a check is denied while its take from a quota is in doubt, and that take is not owed, it is cancelled (Take.Cancel).
-// The cancellation has the same id and the same receiver, and is resent for as long as the take would be (see dedup.go):
+// A node may deny a check after it has sent the check's take to the owner of a quota and got no response. The owner may have
+// counted that take. Unless the take is queued for delivery anyway, the node cancels it (Take.Cancel). The cancellation has
+// the same id and the same receiver, and is resent for as long as the take would be (see dedup.go):
 //
 //	The receiver                                    Result
 //	has applied the id                              it says so, and the sender owes a refund to the current owner
@@ -77,7 +78,8 @@ func (n *Node) cancelDenied(b *batch, g *group, checks []span) {
 	}
 }
 
-// cancellationsPerRound is how many cancellations a node gets in one settleInterval. It is probably overloaded already.
+// cancellationsPerRound is how many cancellations an owner gets in one settleInterval. It is low, since an owner that
+// has responded late is probably overloaded.
 const cancellationsPerRound = 256
 
 // sendCancellations makes one attempt to cancel takes in doubt, and reports whether refunds are owed as a

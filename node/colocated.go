@@ -20,8 +20,8 @@ import (
 //
 //	resolve each limit ─> link the takes ─> one owner: bucket.Store.TakeAll ─> answers
 //
-// Only if the owner is late does each limit's failure policy decide by itself, except in a wait (see decideJointWait). What those have allowed is then rolled
-// back as for any multi-limit check.
+// Only if the owner is late does each limit's failure policy decide by itself, except in a wait (see
+// decideJointWait). If one policy denies, the tokens that the others have granted are refunded, as for any multi-limit check.
 //
 // Buckets that share a partition by chance are not linked. One key in 4093 would otherwise behave differently.
 

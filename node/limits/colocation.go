@@ -10,7 +10,7 @@ import (
 
 // This file has the rules of colocate_with, the only field that refers to another limit. A file must satisfy them by
 // itself, and an edit must not add a violation. Edits of different limits can still merge into one, since each is valid
-// alone. That is harmless and only causes a warning: a node places buckets by the name in the field, whatever it names.
+// alone. That is harmless and only causes a warning: a node places buckets by the name in the field, even if no such limit exists.
 
 const colocateAllowed = "expected the name of another limit"
 

@@ -12,7 +12,7 @@ import (
 // tokens until the debt is paid. The limit knows its MaxWait, so replicas, merges and disks keep a debt of that depth.
 //
 // A take may have to wait longer than its own bucket requires, because another limit has a longer queue. Its tokens are
-// then taken as of that later start: whatever would overflow the bucket until then is lost first. Otherwise the bucket
+// then taken as of that later start: the tokens that would overflow the bucket until then are lost. Otherwise the bucket
 // would refill during the wait, and allow a second burst at the same moment at which the waiting takes start.
 
 // unitsWithin returns how many units refill within the time wait. The result is capped, so that the deepest debt stays
