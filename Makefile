@@ -127,7 +127,7 @@ test-simulation-race:
 .PHONY: upgrade
 upgrade: ## Tests rolling upgrades and rollbacks of each release under load, and enabling encryption
 	@test/deps.sh
-	RELEASES=all go test -count=1 -timeout 30m -v -run '^(TestUpgrade|TestSpellingsReachOlderNodes|TestKillWhileVersionsDiffer|Test.*BesideAnOldNode|TestSecuredWithoutAStop|TestReleased.*)$$' ./test ./test/clients ./test/events ./test/resp ./test/released ./cmd/tokenring/...
+	RELEASES=all go test -count=1 -timeout 30m -v -run '^(TestUpgrade|TestSpellingsReachOlderNodes|TestKillWhileVersionsDiffer|Test.*BesideAnOldNode|TestSecuredWithoutAStop|TestReleased.*)$$' ./test ./test/clients ./test/events ./test/manual ./test/resp ./test/released ./cmd/tokenring/...
 
 .PHONY: reference
 reference: ## Generates docs/reference and docs/limits.schema.json from the code

@@ -166,6 +166,8 @@ func TestDoctorInRedisMode(t *testing.T) {
 	awaitDoctor(t, asked, "redis: The Redis of node-1, node-2 evicts keys")
 }
 
+const firstWithDoctor = "1a945fd"
+
 // An older member fails the check of versions and nothing else, so that the doctor can gate the upgrade.
 func TestDoctorBesideAnOldNode(t *testing.T) {
 	long.Only(t)
@@ -175,15 +177,24 @@ func TestDoctorBesideAnOldNode(t *testing.T) {
 			t.Parallel()
 			c := harness.New(t, harness.Config{Nodes: 2, Data: true})
 			asked, old := c.Nodes()[0], c.Nodes()[1]
-			old.Program, old.Data = harness.Released(t, commit), ""
+			old.Program = harness.Released(t, commit)
+			hasDoctor := slices.Contains(released.Since(t, firstWithDoctor), commit)
+			if !hasDoctor {
+				old.Data = ""
+			}
 			asked.Start()
 			old.Start()
 			c.WaitReady()
-			awaitDoctor(t, asked, "versions: The version on node-2 is too old")
-			awaitDoctor(t, asked, "", "--ignore", "versions")
-			if status, _ := doctor(t, old); status != 1 {
-				t.Errorf("the doctor of an old node exits with %d", status)
+			if hasDoctor {
+				awaitDoctor(t, asked, "versions: The nodes run different versions")
+				awaitDoctor(t, old, "", "--ignore", "versions")
+			} else {
+				awaitDoctor(t, asked, "versions: The version on node-2 is too old")
+				if status, _ := doctor(t, old); status != 1 {
+					t.Errorf("the doctor of an old node exits with %d", status)
+				}
 			}
+			awaitDoctor(t, asked, "", "--ignore", "versions")
 			wait.For(t, harness.Slow, "the versions of both members", func() bool {
 				list := asked.Command("members")
 				return strings.Contains(strings.ToUpper(list), "VERSION") && !strings.Contains(list, "unknown")

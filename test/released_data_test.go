@@ -69,22 +69,7 @@ func TestReleasedLog(t *testing.T) {
 				n.Start()
 			}
 			stored := storeState(t, c)
-			awaitLogs(t, c)
-			for _, n := range c.Nodes() {
-				n.Stop() // so that none takes over from another
-			}
-			for _, n := range c.Nodes() {
-				n.Kill()
-				if filesContain(t, n, "buckets", storedPrefix) {
-					t.Fatalf("the snapshot of %s has usage that should only be in its log", n.ID)
-				}
-			}
-			for _, n := range c.Nodes() {
-				n.Program = ""
-				n.Start()
-			}
-			c.WaitSettled(true)
-			c.WaitMerged()
+			crashAndUpgrade(t, c)
 			for _, n := range c.Nodes() {
 				stored.verify(t, n)
 				if page := exportUsage(t, n, "api"); !hasInterval(page, "crash") {
@@ -94,6 +79,27 @@ func TestReleasedLog(t *testing.T) {
 			wantNoComplaints(t, c)
 		})
 	}
+}
+
+// crashAndUpgrade kills all nodes while their usage is only in their logs, and starts them with this version.
+func crashAndUpgrade(t *testing.T, c *harness.Cluster) {
+	t.Helper()
+	awaitLogs(t, c)
+	for _, n := range c.Nodes() {
+		n.Stop() // so that none takes over from another
+	}
+	for _, n := range c.Nodes() {
+		n.Kill()
+		if filesContain(t, n, "buckets", storedPrefix) {
+			t.Fatalf("the snapshot of %s has usage that should only be in its log", n.ID)
+		}
+	}
+	for _, n := range c.Nodes() {
+		n.Program = ""
+		n.Start()
+	}
+	c.WaitSettled(true)
+	c.WaitMerged()
 }
 
 // storedPrefix begins the keys of chargeKeys(t, n, count, len(storedPrefix)).
@@ -114,8 +120,14 @@ func storeState(t *testing.T, c *harness.Cluster) (s storedState) {
 	n.Operate("PUT", "/v1/keys/api/ban?key=203.0.113.0/24", "")
 	n.Operate("PUT", "/v1/keys/api/grant?key=granted", `{"amount":5}`)
 	s.used["granted"] = mustCheck(t, n, harness.Check{Limit: "api", Key: "granted"}, 12).Used
+	s.gaps = causeGap(t, n)
+	s.verify(t, n)
+	return s
+}
 
-	// A shorter period discards usage, which leaves a gap.
+// causeGap discards usage of the limit edited by a shorter period, and returns the gaps of its report.
+func causeGap(t *testing.T, n *harness.Node) []admin.UsageInterval {
+	t.Helper()
 	mustCheck(t, n, harness.Check{Limit: "edited", Key: "k"}, 1)
 	n.Operate("PUT", "/v1/limits/edited", `{"quota":"10/s","keep_usage":"35d"}`)
 	n.Operate("PUT", "/v1/limits/edited", `{"quota":"10/876000h","keep_usage":"35d"}`)
@@ -123,9 +135,7 @@ func storeState(t *testing.T, c *harness.Cluster) (s storedState) {
 	if !hasInterval(page, "not_kept") {
 		t.Fatalf("the release reports the gaps %+v, expected not_kept", page.Gaps)
 	}
-	s.gaps = page.Gaps
-	s.verify(t, n)
-	return s
+	return page.Gaps
 }
 
 // verify sends only dry runs, which change no usage and record no event.

@@ -51,8 +51,7 @@ type command struct {
 type reply struct {
 	ID int64 `json:"id"`
 	harness.Answer
-	PausedForMS int64  `json:"paused_for_ms"`
-	Failure     string `json:"failure"` // limited, unavailable, in doubt, or the code of a refusal
+	Failure string `json:"failure"` // limited, unavailable, in doubt, or the code of a refusal
 }
 
 // A driver runs commands in one language, concurrently.

@@ -36,17 +36,25 @@ func releasedProject(t *testing.T) packages.Project {
 // The tests of the released packages are programs that were written against them.
 func TestReleasedPrograms(t *testing.T) {
 	long.Only(t)
-	n, dir := startNode(t), t.TempDir()
-	must(t, os.CopyFS(dir, os.DirFS(filepath.Join(released.Source(t, "72a1f5d"), "test/clients/testdata"))))
-	p := packages.Linked(t, dir, "httpx")
-	p.Env = append(p.Env, "NODE=http://"+n.HTTP)
-	// Two are left out: test_nagle_is_off reaches into the private connection pool, and test_silent_node expects charges to outlast
-	// their timeout.
-	python := []string{p.Python, "python_test.py", "-k", "*Arguments*", "-k", "*Async.test_[!s]*", "-k", "*several*", "-k", "*Sync.test_[!n]*"}
-	for _, args := range [][]string{python, {p.Node, "nodejs_test.mjs"}} {
-		if out, err := p.Command(t, args[0], args[1:]...).CombinedOutput(); err != nil {
-			t.Errorf("%s: %v\n%s", args[1], err, out)
-		}
+	// Two tests of v0.4.0 are left out: test_nagle_is_off reaches into the private connection pool, and test_silent_node expects
+	// charges to outlast their timeout.
+	selections := map[string][]string{
+		"72a1f5d": {"-k", "*Arguments*", "-k", "*Async.test_[!s]*", "-k", "*several*", "-k", "*Sync.test_[!n]*"},
+		"1a945fd": nil,
+	}
+	for commit, selection := range selections {
+		t.Run(commit, func(t *testing.T) {
+			n, dir := startNode(t), t.TempDir()
+			must(t, os.CopyFS(dir, os.DirFS(filepath.Join(released.Source(t, commit), "test/clients/testdata"))))
+			p := packages.Linked(t, dir, "fastapi", "httpx", "flask", "django")
+			p.Env = append(p.Env, "NODE=http://"+n.HTTP)
+			python := append([]string{p.Python, "python_test.py"}, selection...)
+			for _, args := range [][]string{python, {p.Node, "nodejs_test.mjs"}} {
+				if out, err := p.Command(t, args[0], args[1:]...).CombinedOutput(); err != nil {
+					t.Errorf("%s: %v\n%s", args[1], err, out)
+				}
+			}
+		})
 	}
 }
 

@@ -40,18 +40,17 @@ const (
 
 // The contestants of F27.
 const (
-	spread    = "last release, any node"
+	spread    = "v0.4.0, any node"
 	colocated = "colocated, any node"
 	atOwner   = "colocated, owner"
 )
 
-// colocation is F27: what colocate_with saves on the two limits of the SaaS recipe, and the cost of the slot map, beside the
-// last release.
+// colocation is F27: what colocate_with saves on the two limits of the SaaS recipe, and the cost of the slot map, beside v0.4.0.
 func (r *run) colocation(ctx context.Context) error {
 	ctx, hangUp := context.WithCancel(ctx)
 	defer hangUp()
 	systems := map[string]*system{}
-	for _, of := range []struct{ program, limits string }{{today, saasLimits + colocateRate}, {lastRelease, saasLimits}} {
+	for _, of := range []struct{ program, limits string }{{today, saasLimits + colocateRate}, {beforeColocation, saasLimits}} {
 		r.lab.program, r.lab.limits = of.program, of.limits
 		s, err := r.lab.respCluster(ctx, of.program, 3, "--resp-placement", "slot")
 		r.lab.program, r.lab.limits = today, limitsFile
@@ -64,7 +63,7 @@ func (r *run) colocation(ctx context.Context) error {
 		}
 		systems[of.program] = s
 	}
-	if err := r.saasChecks(ctx, systems[today], systems[lastRelease]); err != nil {
+	if err := r.saasChecks(ctx, systems[today], systems[beforeColocation]); err != nil {
 		return err
 	}
 	return r.slotMaps(ctx, systems)
@@ -91,9 +90,9 @@ func (r *run) saasChecks(ctx context.Context, ours, old *system) error {
 		if err != nil {
 			return err
 		}
-		r.atMost("F27", "SaaS recipe, colocated, HTTP, 3 nodes, "+c.name+": CPU per check to the last release", s.ratio(colocated, spread, cpu), 0.72)
-		r.atMost("F27", "the same, sent to the owner: to the last release through any node", s.ratio(atOwner, spread, cpu), 0.6)
-		r.note("F27", "the same, last release: CPU per check, µs", s.median(spread, cpu)/1e3)
+		r.atMost("F27", "SaaS recipe, colocated, HTTP, 3 nodes, "+c.name+": CPU per check to v0.4.0", s.ratio(colocated, spread, cpu), 0.72)
+		r.atMost("F27", "the same, sent to the owner: to v0.4.0 through any node", s.ratio(atOwner, spread, cpu), 0.6)
+		r.note("F27", "the same, v0.4.0: CPU per check, µs", s.median(spread, cpu)/1e3)
 	}
 	return nil
 }

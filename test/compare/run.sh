@@ -27,6 +27,7 @@ build_release() { # commit
 	go -C "$sources/$1" build -trimpath -tags=grpcnotrace,nethttpomithttp2 -o "$bin/tokenring-$1" ./cmd/tokenring
 }
 if [[ "$*" != *-only* || "$*" == *F1[568]* ]]; then build_release 7878725; fi
-if [[ "$*" != *-only* || "$*" == *F2[67]* ]]; then build_release 72a1f5d; fi
+if [[ "$*" != *-only* || "$*" == *F26* ]]; then build_release 1a945fd; fi
+if [[ "$*" != *-only* || "$*" == *F27* ]]; then build_release 72a1f5d; fi
 if [[ "$*" != *-only* || "$*" == *F28* ]]; then build_release 56d3547; fi
 "$bin/compare" -dir "$bin" "$@"

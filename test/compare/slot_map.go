@@ -18,7 +18,7 @@ const leastRanges = 1000
 // slotMaps measures CLUSTER SLOTS for F27. The systems are by program, are settled, and place keys by slot.
 func (r *run) slotMaps(ctx context.Context, systems map[string]*system) error {
 	c := contest{name: "CLUSTER SLOTS", callers: 1, batch: 1}
-	for _, program := range []string{today, lastRelease} {
+	for _, program := range []string{today, beforeColocation} {
 		a, err := dialSlotMap(ctx, systems[program].resp[0])
 		if err != nil {
 			return fmt.Errorf("read the slot map of %s: %w", program, err)
@@ -30,9 +30,9 @@ func (r *run) slotMaps(ctx context.Context, systems map[string]*system) error {
 	if err != nil {
 		return err
 	}
-	r.atMost("F27", "CLUSTER SLOTS, 3 nodes by slot: CPU to the last release", s.ratio(today, lastRelease, cpu), 0.2)
+	r.atMost("F27", "CLUSTER SLOTS, 3 nodes by slot: CPU to v0.4.0", s.ratio(today, beforeColocation, cpu), 0.2)
 	r.note("F27", "the same: CPU per command, µs", s.median(today, cpu)/1e3)
-	r.note("F27", "the same, last release", s.median(lastRelease, cpu)/1e3)
+	r.note("F27", "the same, v0.4.0", s.median(beforeColocation, cpu)/1e3)
 	return nil
 }
 

@@ -37,6 +37,7 @@ type Check struct {
 	Window    string `json:"window,omitempty"`
 	MaxWaitMS int64  `json:"max_wait_ms,omitempty"`
 	DryRun    bool   `json:"dry_run,omitempty"`
+	PauseMS   int64  `json:"pause_ms,omitempty"`
 }
 
 // Answer is the answer to a check.
@@ -55,6 +56,7 @@ type Answer struct {
 	Lease        string `json:"lease"`
 	Plan         string `json:"plan"`
 	WaitMS       int64  `json:"wait_ms"`
+	PausedForMS  int64  `json:"paused_for_ms"`
 	Locked       bool   `json:"locked"`
 	Banned       bool   `json:"banned"`
 	ShadowDenied bool   `json:"shadow_denied"`
