@@ -10,18 +10,16 @@ WORKDIR /src
 # A separate layer, so that modules are downloaded again only when they change.
 COPY go.mod go.sum ./
 RUN go mod download
-# The Makefile explains these flags.
-ARG FLAGS="-trimpath -tags=grpcnotrace,nethttpomithttp2 -gcflags=github.com/hashicorp/...=-l -gcflags=github.com/miekg/...=-l -gcflags=github.com/tokenring/tokenring/cmd/...=-l -gcflags=github.com/tokenring/tokenring/transport/admin=-l -gcflags=github.com/tokenring/tokenring/transport/embedded/...=-l"
+COPY docs/deploy/flags.sh docs/deploy/
 # The largest dependencies take most of a build, so they are compiled in a layer too.
-RUN CGO_ENABLED=0 go build $FLAGS github.com/redis/go-redis/v9 github.com/valyala/fasthttp github.com/hashicorp/memberlist \
+RUN CGO_ENABLED=0 go build $(docs/deploy/flags.sh) github.com/redis/go-redis/v9 github.com/valyala/fasthttp github.com/hashicorp/memberlist \
     github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3 github.com/prometheus/client_golang/prometheus/promhttp \
     go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc
 
 # Reported by `tokenring version`.
 ARG VERSION
 COPY . .
-# The tags leave out unused code, as the Makefile explains.
-RUN CGO_ENABLED=0 go build $FLAGS -ldflags "-s -w -X main.version=$VERSION -X main.builtInZones=$(docs/deploy/tzdata.sh)" \
+RUN CGO_ENABLED=0 go build $(docs/deploy/flags.sh) -ldflags "$(docs/deploy/flags.sh link "$VERSION")" \
     -o /out/tokenring ./cmd/tokenring && \
     mkdir /out/data /out/bin /out/licenses && ln -s /tokenring /out/bin/ratelimit && ln -s /tokenring /out/bin/tokenring && \
     cp LICENSE /out/licenses && docs/deploy/notices.sh >/out/licenses/NOTICES

@@ -5,13 +5,8 @@ COMPOSE ?= $(shell docker compose version >/dev/null 2>&1 && echo docker compose
 
 # Everything is compiled in one way, so that no target compiles again what another one has.
 export CGO_ENABLED = 0
-# The first tag leaves out the trace pages of gRPC, whose templates would keep 15 MB of unused methods in the binary.
-# The second leaves out the HTTP/2 of net/http: only gRPC needs that protocol, and has its own implementation.
-GOFLAGS += -trimpath -tags=grpcnotrace,nethttpomithttp2
-# Gossip, its DNS library, the commands, the admin API and the assembly of a node use little CPU time. They are 0.4 MB smaller without inlining.
-GOFLAGS += -gcflags=github.com/hashicorp/...=-l -gcflags=github.com/miekg/...=-l
-GOFLAGS += -gcflags=github.com/tokenring/tokenring/cmd/...=-l -gcflags=github.com/tokenring/tokenring/transport/admin=-l
-GOFLAGS += -gcflags=github.com/tokenring/tokenring/transport/embedded/...=-l
+BUILD_FLAGS := $(shell docs/deploy/flags.sh)
+GOFLAGS += $(BUILD_FLAGS)
 export GOFLAGS
 
 # The system tests, which start real processes, are below test/.
@@ -23,7 +18,7 @@ help: ## Lists the targets
 
 .PHONY: build
 build: ## Builds bin/tokenring
-	@go build -ldflags "-s -w -X main.version=$(VERSION) -X main.builtInZones=$$(docs/deploy/tzdata.sh)" -o bin/tokenring ./cmd/tokenring
+	@go build -ldflags "$$(docs/deploy/flags.sh link '$(VERSION)')" -o bin/tokenring ./cmd/tokenring
 
 # Both are fetched when they are needed: in go.mod they would bring a hundred modules more. The first one gets
 # no time and no random number, so that the same program gives the same file.

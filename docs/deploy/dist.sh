@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the files of a release: see the target dist in the Makefile, which sets the variables below. The
+# Builds the files of a release: see the target dist in the Makefile, which sets GOFLAGS and the variables below. The
 # files depend on the commit and the version alone, so that anybody can build a release again and compare it.
 # With the argument "clients", it only builds the packages for Python and Node.js.
 set -euo pipefail
@@ -40,7 +40,7 @@ trap 'rm -rf "$work"' EXIT
 unshipped='^docs/deploy/([^/]*\.sh|nfpm\.yaml|\.gitattributes)$|^docs/example/run\.sh$|_test\.'
 
 # The binaries of the release may not run on this machine. Go caches this one, which has no commit in it.
-completion() { go run -tags=grpcnotrace,nethttpomithttp2 -buildvcs=false ./cmd/tokenring completion "$1"; } # shell
+completion() { go run -buildvcs=false ./cmd/tokenring completion "$1"; } # shell
 
 # What is the same for all platforms: the manual, example configurations, licences, and shell completion.
 common() { # directory
@@ -66,7 +66,7 @@ platform() { # os arch
 	local name=tokenring_${VERSION}_$1_$2 format
 	echo "dist: builds for $1/$2" # which takes minutes the first time
 	cp -r "$work/common" "$work/$name"
-	GOOS=$1 GOARCH=$2 go build -tags=grpcnotrace,nethttpomithttp2 -ldflags "-s -w -X main.version=$VERSION -X main.builtInZones=$(docs/deploy/tzdata.sh)" \
+	GOOS=$1 GOARCH=$2 go build -ldflags "$(docs/deploy/flags.sh link "$VERSION")" \
 		-o "$work/$name/tokenring" ./cmd/tokenring
 	$SBOM -version "$VERSION" -output "$out/$name.sbom.json" "$work/$name/tokenring"
 	normalize "$work/$name"

@@ -7,7 +7,7 @@ export GOOS=linux GOARCH=amd64 # the modules are the same in all packages
 echo "Tokenring contains the Go standard library and the modules below, under these licences."
 printf '\n==== Go, https://go.dev\n\n'
 cat "$(go env GOROOT)/LICENSE"
-go list -tags=grpcnotrace,nethttpomithttp2 -deps -f '{{with .Module}}{{if not .Main}}{{.Path}} {{.Version}} {{.Dir}}{{end}}{{end}}' ./cmd/tokenring |
+go list $(docs/deploy/flags.sh) -deps -f '{{with .Module}}{{if not .Main}}{{.Path}} {{.Version}} {{.Dir}}{{end}}{{end}}' ./cmd/tokenring |
 	LC_ALL=C sort -u | while read -r module version dir; do
 	printf '\n==== %s %s\n\n' "$module" "$version"
 	find "$dir" -maxdepth 1 -type f \( -iname 'licen[cs]e*' -o -iname 'notice*' -o -iname 'copying*' \) -print0 |

@@ -18,13 +18,13 @@ if [[ "$*" != *-only* || "$*" == *F2[023]* ]]; then
 	go build -o "$bin/ratelimit" github.com/envoyproxy/ratelimit/src/service_cmd
 fi
 cd "$top"
-go build -trimpath -tags=grpcnotrace,nethttpomithttp2 -o "$bin/tokenring" ./cmd/tokenring
+go build $(docs/deploy/flags.sh) -o "$bin/tokenring" ./cmd/tokenring
 
 sources=$(mktemp -d)
 trap 'rm -rf "$sources"' EXIT
 build_release() { # commit
 	git archive --prefix "$1/" "$1" | tar -x -C "$sources"
-	go -C "$sources/$1" build -trimpath -tags=grpcnotrace,nethttpomithttp2 -o "$bin/tokenring-$1" ./cmd/tokenring
+	go -C "$sources/$1" build $(docs/deploy/flags.sh) -o "$bin/tokenring-$1" ./cmd/tokenring
 }
 if [[ "$*" != *-only* || "$*" == *F1[568]* ]]; then build_release 7878725; fi
 if [[ "$*" != *-only* || "$*" == *F26* ]]; then build_release 1a945fd; fi

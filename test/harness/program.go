@@ -34,6 +34,10 @@ func prepare() (root string, err error) {
 			return "", err
 		}
 	}
+	return moduleRoot()
+}
+
+func moduleRoot() (string, error) {
 	out, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "github.com/tokenring/tokenring").Output()
 	if err != nil {
 		return "", fmt.Errorf("find the module: %w", err)
@@ -62,11 +66,15 @@ func build(name string, flag func(dir string) (string, error)) (string, error) {
 
 // compile builds the program from a source tree.
 func compile(source, path string, flags ...string) error {
-	args := []string{"build", "-o", path, "-ldflags=-s -w", "-tags=grpcnotrace,nethttpomithttp2"} // as in the Makefile
-	const own = "tokenring/tokenring/"
-	for _, packages := range []string{"hashicorp/...", "miekg/...", own + "cmd/...", own + "transport/admin", own + "transport/embedded/..."} {
-		args = append(args, "-gcflags=github.com/"+packages+"=-l")
+	root, err := moduleRoot()
+	if err != nil {
+		return err
 	}
+	common, err := exec.Command(filepath.Join(root, "docs/deploy/flags.sh")).Output()
+	if err != nil {
+		return fmt.Errorf("read the build flags: %w", err)
+	}
+	args := append([]string{"build", "-o", path, "-ldflags=-s -w"}, strings.Fields(string(common))...)
 	build := exec.Command("go", append(append(args, flags...), "./cmd/tokenring")...)
 	build.Dir, build.Env = source, append(os.Environ(), "CGO_ENABLED=0") // as in a release, which runs without a C library
 	if out, err := build.CombinedOutput(); err != nil {

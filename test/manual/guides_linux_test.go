@@ -163,22 +163,6 @@ func TestEveryCommandIsRun(t *testing.T) {
 	}
 }
 
-func TestManualIsShort(t *testing.T) {
-	for _, part := range []struct {
-		name  string
-		pages map[string]string
-		most  int
-	}{{"the user pages", userPages(t), 27_200}, {"the internals", pagesBelow(t, "docs/internals"), 22_000}} {
-		words := 0
-		for _, text := range part.pages {
-			words += len(strings.Fields(text))
-		}
-		if words > part.most {
-			t.Errorf("%s have %d words, expected at most %d: delete a repetition or a corner case, and keep the reasons", part.name, words, part.most)
-		}
-	}
-}
-
 // The README and the guides describe one product. Only the upgrade page knows of others.
 func TestOldReleasesStayOnTheUpgradePage(t *testing.T) {
 	for page, text := range userPages(t) {

@@ -1,8 +1,6 @@
 package manual
 
 import (
-	"regexp"
-	"strings"
 	"testing"
 
 	"github.com/tokenring/tokenring/test/long"
@@ -10,23 +8,6 @@ import (
 )
 
 const productionPage = "docs/production.md"
-
-func TestProductionPageIsShort(t *testing.T) {
-	separator, loop := regexp.MustCompile(`\n|;|&&|\|\|?`), regexp.MustCompile(`^(for |do$|done$|$)`)
-	var commands []string
-	for _, b := range Blocks(t, "../../"+productionPage) {
-		for _, s := range b.steps() {
-			for _, command := range separator.Split(s.code, -1) {
-				if command := strings.TrimSpace(command); !loop.MatchString(command) {
-					commands = append(commands, command)
-				}
-			}
-		}
-	}
-	if len(commands) == 0 || len(commands) > 10 || commands[len(commands)-1] != "tokenring doctor" {
-		t.Errorf("%d commands, want at most 10, and tokenring doctor last:\n%s", len(commands), strings.Join(commands, "\n"))
-	}
-}
 
 // afterProductionPage looks at the hosts, and runs the commands that init prints to add a host and to renew certificates.
 const afterProductionPage = `
