@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"math/rand/v2"
-	"sort"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -210,9 +210,8 @@ func (n *Node) rotateTopKeys() {
 
 // MostDenied sorts keys, the most denied one first, and returns a prefix whose length is limited by most.
 func MostDenied(all []DeniedKey, most int) []DeniedKey {
-	sort.Slice(all, func(i, j int) bool {
-		a, b := &all[i], &all[j]
-		return cmp.Or(cmp.Compare(b.Denied, a.Denied), cmp.Compare(a.Limit, b.Limit), cmp.Compare(a.Key, b.Key)) < 0
+	slices.SortFunc(all, func(a, b DeniedKey) int {
+		return cmp.Or(cmp.Compare(b.Denied, a.Denied), cmp.Compare(a.Limit, b.Limit), cmp.Compare(a.Key, b.Key))
 	})
 	return all[:min(len(all), most)]
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"sort"
 	"time"
 )
 
@@ -38,9 +37,8 @@ func (r *Registry) Preview(file []byte, prune bool) ([]Change, error) {
 			changes = append(changes, changesOf(name, current, next, findNext)...)
 		}
 	}
-	sort.Slice(changes, func(i, j int) bool {
-		a, b := &changes[i], &changes[j]
-		return byID(cmp.Or(a.After, a.Before), cmp.Or(b.After, b.Before)) < 0
+	slices.SortFunc(changes, func(a, b Change) int {
+		return byID(cmp.Or(a.After, a.Before), cmp.Or(b.After, b.Before))
 	})
 	return changes, nil
 }
@@ -124,9 +122,8 @@ func changesBy(edits []Entry, before, after *Set) (changes []Change) {
 		}
 		changes = append(changes, c)
 	}
-	sort.Slice(changes, func(i, j int) bool {
-		a, b := &changes[i], &changes[j]
-		return byID(&Entry{ID: a.ID}, &Entry{ID: b.ID}) < 0
+	slices.SortFunc(changes, func(a, b Change) int {
+		return byID(&Entry{ID: a.ID}, &Entry{ID: b.ID})
 	})
 	return changes
 }

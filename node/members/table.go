@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"sort"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -182,9 +182,8 @@ func (t *memberTable) view() View {
 		}
 	}
 	others := v[1:]
-	sort.Slice(others, func(i, j int) bool {
-		a, b := &others[i], &others[j]
-		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Boot, b.Boot)) < 0
+	slices.SortFunc(others, func(a, b Member) int {
+		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Boot, b.Boot))
 	})
 	return v
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"sort"
 
 	"github.com/tokenring/tokenring/ring"
 )
@@ -55,9 +54,8 @@ func (p *Page) addIntervals(all []Interval, w window, now int64, explain explain
 			p.Intervals = append(p.Intervals, w.clip(in))
 		}
 	}
-	sort.Slice(p.Intervals, func(i, j int) bool {
-		a, b := &p.Intervals[i], &p.Intervals[j]
-		return cmp.Or(cmp.Compare(a.From, b.From), cmp.Compare(a.Node, b.Node)) < 0
+	slices.SortFunc(p.Intervals, func(a, b Interval) int {
+		return cmp.Or(cmp.Compare(a.From, b.From), cmp.Compare(a.Node, b.Node))
 	})
 	known := p.Intervals
 	for _, g := range p.Gaps {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sort"
 	"strings"
 	"time"
 	"unicode"
@@ -89,9 +88,8 @@ func (l *Lister) OpenGaps(ctx context.Context, await bool) []OpenGap {
 	for _, g := range open {
 		all = append(all, *g)
 	}
-	sort.Slice(all, func(i, j int) bool {
-		a, b := &all[i], &all[j]
-		return cmp.Or(cmp.Compare(a.From, b.From), strings.Compare(a.ID, b.ID)) < 0
+	slices.SortFunc(all, func(a, b OpenGap) int {
+		return cmp.Or(cmp.Compare(a.From, b.From), strings.Compare(a.ID, b.ID))
 	})
 	return all
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"sort"
 
 	"github.com/tokenring/tokenring/input"
 	"github.com/tokenring/tokenring/node/members"
@@ -103,9 +102,8 @@ func slowMembers(all []nodeReport) (slow []report.SlowMember) {
 		slices.Sort(nodes)
 		slow = append(slow, report.SlowMember{ID: id, SlowFor: nodes})
 	}
-	sort.Slice(slow, func(i, j int) bool {
-		a, b := &slow[i], &slow[j]
-		return cmp.Or(cmp.Compare(len(b.SlowFor), len(a.SlowFor)), cmp.Compare(a.ID, b.ID)) < 0
+	slices.SortFunc(slow, func(a, b report.SlowMember) int {
+		return cmp.Or(cmp.Compare(len(b.SlowFor), len(a.SlowFor)), cmp.Compare(a.ID, b.ID))
 	})
 	return slow
 }

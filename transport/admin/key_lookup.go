@@ -266,7 +266,7 @@ func checksInEnvoyRules(envoy Envoy, key string) (checks []node.Check) {
 		}
 	}
 	order := func(a, b node.Check) int { return cmp.Or(cmp.Compare(a.Limit, b.Limit), cmp.Compare(a.Key, b.Key)) }
-	sort.Slice(checks, func(i, j int) bool { return order(checks[i], checks[j]) < 0 })
+	slices.SortFunc(checks, order)
 	return slices.CompactFunc(checks, func(a, b node.Check) bool { return order(a, b) == 0 })
 }
 

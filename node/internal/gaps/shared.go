@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sort"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -152,9 +151,8 @@ func (s *Shared) add(x debtor) {
 
 func (s *Shared) byAge() []debtor {
 	all := slices.Collect(maps.Values(s.runs))
-	sort.Slice(all, func(i, j int) bool {
-		a, b := &all[i], &all[j]
-		return cmp.Or(cmp.Compare(a.Seen, b.Seen), cmp.Compare(a.Boot, b.Boot)) < 0
+	slices.SortFunc(all, func(a, b debtor) int {
+		return cmp.Or(cmp.Compare(a.Seen, b.Seen), cmp.Compare(a.Boot, b.Boot))
 	})
 	return all
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"sort"
 	"strings"
 	"time"
 
@@ -232,9 +231,8 @@ func (r *Register) Gaps(q Query) []usage.Interval {
 			all = append(all, g)
 		}
 	}
-	sort.Slice(all, func(i, j int) bool {
-		a, b := &all[i], &all[j]
-		return cmp.Or(cmp.Compare(a.From, b.From), strings.Compare(a.subject, b.subject)) < 0
+	slices.SortFunc(all, func(a, b gap) int {
+		return cmp.Or(cmp.Compare(a.From, b.From), strings.Compare(a.subject, b.subject))
 	})
 	all = append(all, r.omissionsOf(q.Limit, all)...)
 	for _, a := range r.facts.Abandoned {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sort"
 	"time"
 )
 
@@ -68,18 +67,17 @@ func (l *Log) read(q request) reply {
 	}
 	most := min(max(q.Most, 1), MaxPage)
 	var all []found
-	inOrder := func(i, j int) bool { return order(all[i], all[j]) < 0 }
 	l.scan(&q, after, now, func(f found) {
 		// Sorting all records would keep denials waiting for the lock.
 		if len(all) <= most || order(f, all[most]) < 0 {
 			all = append(all, f)
 			if len(all) == most+1 || len(all) == 4*most {
-				sort.Slice(all, inOrder)
+				slices.SortFunc(all, order)
 				all = all[:most+1]
 			}
 		}
 	})
-	sort.Slice(all, inOrder)
+	slices.SortFunc(all, order)
 	r := reply{Retention: l.config.Retention.Milliseconds(), Begins: l.begins, More: len(all) > most, Gaps: l.gaps(&q, after, now)}
 	for _, f := range all[:min(len(all), most)] {
 		f.sealed = f.sealed || !q.Newest

@@ -5,7 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"net"
-	"sort"
+	"slices"
 	"sync"
 	"time"
 
@@ -193,9 +193,8 @@ func (m *Mesh) BrokenLinks() (all []report.BrokenLink) {
 			}
 		}
 	}
-	sort.Slice(all, func(i, j int) bool {
-		a, b := &all[i], &all[j]
-		return cmp.Or(cmp.Compare(a.To, b.To), cmp.Compare(b.Port, a.Port)) < 0
+	slices.SortFunc(all, func(a, b report.BrokenLink) int {
+		return cmp.Or(cmp.Compare(a.To, b.To), cmp.Compare(b.Port, a.Port))
 	})
 	return all
 }

@@ -12,7 +12,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sort"
 	"sync"
 	"time"
 
@@ -201,9 +200,8 @@ func (t *Topic[Request, Reply]) Ask(ctx context.Context, r Request) (result Resu
 		result.Missing = append(result.Missing, Missing{Node: self.ID, Why: "it has reached none of its seeds, so it knows no other node"})
 	}
 	result.Departed = slices.Collect(maps.Values(departed))
-	sort.Slice(result.Departed, func(i, j int) bool {
-		a, b := &result.Departed[i], &result.Departed[j]
-		return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.Boot, b.Boot)) < 0
+	slices.SortFunc(result.Departed, func(a, b Departure) int {
+		return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.Boot, b.Boot))
 	})
 	return result
 }

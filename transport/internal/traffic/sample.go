@@ -6,7 +6,6 @@ import (
 	"iter"
 	"math"
 	"slices"
-	"sort"
 	"time"
 
 	"github.com/tokenring/tokenring/transport/internal/survey"
@@ -116,9 +115,8 @@ func (s *sample) merge(slots []wireSlot, from int64) {
 			s.add(w, from)
 		}
 	}
-	sort.Slice(s.spans, func(i, j int) bool {
-		a, b := &s.spans[i], &s.spans[j]
-		return cmp.Or(cmp.Compare(a.id, b.id), cmp.Compare(a.level, b.level)) < 0
+	slices.SortFunc(s.spans, func(a, b span) int {
+		return cmp.Or(cmp.Compare(a.id, b.id), cmp.Compare(a.level, b.level))
 	})
 }
 

@@ -10,7 +10,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"sort"
 	"sync/atomic"
 	"time"
 
@@ -119,9 +118,8 @@ func (c *Coordinator) waitUntilJoined() {
 // grant nor take the lock.
 func (c *Coordinator) arbiters() (arbiters []turns.Arbiter) {
 	all := slices.Clone(c.members.View())
-	sort.Slice(all, func(i, j int) bool {
-		a, b := &all[i], &all[j]
-		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Boot, b.Boot)) < 0
+	slices.SortFunc(all, func(a, b members.Member) int {
+		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Boot, b.Boot))
 	})
 	for _, m := range all {
 		switch {
