@@ -46,6 +46,10 @@ const sweepTicks = 5
 // stream, and its partition decides no checks while it waits.
 const maxFrozen = 8
 
+// maxFrozenIfEmpty takes the place of maxFrozen for the queued handovers of a node without buckets, such as the first of a new
+// cluster, which has thousands. Each freeze is then several times as long, so a node that gets checks keeps to maxFrozen.
+const maxFrozenIfEmpty = 256
+
 // Config configures a Machine.
 type Config struct {
 	Self       Member // this node; its State must be Joining
@@ -70,6 +74,8 @@ type Config struct {
 	// MinNodes is the number of reachable members, including this node, below which it decides no checks. 0 means no
 	// minimum.
 	MinNodes int
+	// IsEmpty reports whether this node has no buckets, so that more handovers can run at once. It may be nil.
+	IsEmpty func() bool
 }
 
 // A replica is the owner's record of another node to which it replicates a partition's buckets.

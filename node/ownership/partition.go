@@ -113,7 +113,7 @@ func (m *Machine) reconcile(i int) {
 			m.stopReplica(i, 1)
 		}
 		m.maintainReplicas(i)
-		m.offer(i)
+		m.offer(i, maxFrozen)
 	case p.awaitsMerge():
 		if m.now >= p.mergeDeadline {
 			m.setRole(i, Holds, p.epoch, Resumed)
@@ -128,7 +128,7 @@ func (m *Machine) reconcile(i int) {
 	case p.role == Paused && !m.stalled:
 		m.maintainReplicas(i)
 		if m.isClaimed(i) {
-			m.offer(i)
+			m.offer(i, maxFrozen)
 		}
 	}
 	m.stashBeforeLeaving(i)
@@ -261,8 +261,8 @@ func (m *Machine) Copied(i int, boot uint64) []Effect {
 }
 
 // offer starts the handover of a partition to its intended owner, once that node has a complete replica. The
-// partition's checks then wait for the response. If maxFrozen handovers are in progress, this one is queued instead.
-func (m *Machine) offer(i int) {
+// partition's checks then wait for the response. If the number of handovers in progress has reached most, this one is queued.
+func (m *Machine) offer(i, most int) {
 	p := &m.parts[i]
 	to := m.intendedOwner(i)
 	at := p.replicaAt(to)
@@ -270,7 +270,7 @@ func (m *Machine) offer(i int) {
 	if !receiverIsReady || m.now < p.retryAt || m.stalled {
 		return
 	}
-	if m.frozen >= maxFrozen {
+	if m.frozen >= most {
 		m.handoverQueued = true
 		return
 	}
@@ -289,10 +289,14 @@ func (m *Machine) offerQueued() {
 		return
 	}
 	m.handoverQueued = false
+	most := maxFrozen
+	if m.config.IsEmpty != nil && m.config.IsEmpty() {
+		most = maxFrozenIfEmpty
+	}
 	for i := range m.parts {
 		misplaced := m.parts[i].role == Holds && m.intendedOwner(i) != m.self.Boot
 		if misplaced || m.isClaimed(i) {
-			m.offer(i)
+			m.offer(i, most)
 			if m.handoverQueued {
 				return
 			}

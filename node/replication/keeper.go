@@ -117,6 +117,10 @@ func New(c Config) *Keeper {
 			Partitions: partitions, Replicas: c.Replicas, Keeps: c.Keeps, Retain: 2 * c.Snapshot,
 			Place: placing(ring.NewPlacer(), partitions), Rand: rand.New(rand.NewPCG(c.Boot, rand.Uint64())),
 			Zone: c.Zone, PlaceOutside: placingOwners(ring.NewPlacer(), partitions), MinNodes: c.MinNodes,
+			IsEmpty: func() bool {
+				stats := c.Buckets.Stats()
+				return stats.Keys+stats.Copies == 0
+			},
 		}),
 		boxes: map[uint64]*outbox{}, hearings: map[uint64]*hearing{},
 		replicas: make([][bucket.Slots]*replica, partitions),
