@@ -196,3 +196,22 @@ func TestPausedPartitionIsOfferedOnlyToItsClaimant(t *testing.T) {
 		}
 	}
 }
+
+// The leaving owner may have given the partition up. It would then send the buckets back, and never end.
+func TestStashDoesNotGoToALeavingOwner(t *testing.T) {
+	for state, sends := range map[State]bool{Active: true, Leaving: false} {
+		l := newLone(3, nodeB, nodeC)
+		l.run(time.Second, Version{}, nodeB, nodeC)
+		l.run(2*time.Second, Version{}, nodeB)
+		l.expect(t, "without c", Paused, true)
+		owner := Member{ID: nodeB.ID, Boot: nodeB.Boot, State: state}
+		effects := l.Hear(l.clock, owner.Boot, Announce{Members: []Member{owner}, Held: []Holding{{0, Epoch{8, owner.Boot}}}})
+		sent := slices.ContainsFunc(effects, func(e Effect) bool {
+			export, ok := e.(Export)
+			return ok && export.Merge
+		})
+		if sent != sends || !l.Place(0).Unmerged {
+			t.Errorf("with an owner in the state %v, the stash was sent: %t, and the partition is %+v", state, sent, l.Place(0))
+		}
+	}
+}

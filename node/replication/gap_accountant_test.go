@@ -7,6 +7,9 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/datadir"
+	"github.com/tokenring/tokenring/node/internal/gaps"
+	"github.com/tokenring/tokenring/node/members"
+	"github.com/tokenring/tokenring/node/ownership"
 	"github.com/tokenring/tokenring/node/usage"
 )
 
@@ -30,4 +33,26 @@ func TestOldDebtsOnDiskMakeReportsIncomplete(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Other nodes may have taken over during the stall, without the usage that this node has allowed last.
+func TestOwnerIsPendingAfterAStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newTimed(1, 0)
+		k.SetView(members.View{{ID: "a", Boot: 1, State: members.Active, Self: true, Cleared: true}})
+		k.Missed(0, ownership.Epoch{})
+		expect := func(when string, pending bool) {
+			var s gaps.Status
+			k.accountant.addCustody(&s)
+			if s.Partitions != 1 || s.Pending != pending {
+				t.Errorf("%s, the status is %+v, want one partition and pending %t", when, s, pending)
+			}
+		}
+		expect("before the stall", false)
+		k.do(k.machine.Stopped(k.now()))
+		expect("after the stall", true)
+		time.Sleep(time.Second)
+		k.do(k.machine.Tick(k.now()))
+		expect("after it has resumed", false)
+	})
 }

@@ -65,7 +65,7 @@ type edit struct {
 func TestUsageCountsOnce(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(200)) // a cluster has little live memory, and makes much garbage
 	var sum totals
-	t.Run("seed", func(t *testing.T) { eachSeed(t, long.Form[uint64](8, 160), &sum, (*cluster).runSeed) })
+	t.Run("seed", func(t *testing.T) { eachSeed(t, long.Form[uint64](8, 200), &sum, (*cluster).runSeed) })
 	t.Logf("%d operations had to count, %d more were destroyed with all their copies, %d owed ones were dropped and reported",
 		sum.required.Load(), sum.excused.Load(), sum.dropped.Load())
 	t.Logf("audited: %d minorities, %d resumed partitions, %d checks of the policy allow below the minimum, %d stops below it, %d lost zones",
