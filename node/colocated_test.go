@@ -375,6 +375,28 @@ func TestOneStepWithKeysThatNeedNoBucket(t *testing.T) {
 			}
 			c.wantUsed(key, used, "rate", "slots")
 		}
+	})
+}
+
+// A rollback would hide the usage, but other checks could be denied for it in the meantime.
+func TestRefusedOneStepSendsNoTake(t *testing.T) {
+	withColocation(t, func(c *trio) {
+		n := c.nodes["self"]
+		registry := limits.NewRegistry(limits.RegistryConfig{Node: "self", Read: n.Limits(), OnChange: n.SetLimits})
+		if _, err := registry.PutLayer("", limits.Ban, limits.ID{Limit: "shadow", Key: "k"}, 0, time.Time{}); err != nil {
+			t.Fatal(err)
+		}
+		c.peers.set("b", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+			for _, take := range takes {
+				if take.Op() != bucket.OpPeek {
+					t.Errorf("the owner got a %v of %s, want only peeks", take.Op(), take.Name)
+				}
+			}
+			c.nodes["b"].Take(ctx, takes, outs)
+		})
+		if a := c.check(jointly("k", 1, "rate", "shadow")...); a.Allowed || a.BannedFor == 0 {
+			t.Errorf("%+v, want a ban to hold in shadow mode", a)
+		}
 		if a := c.check(jointly("k", 2, "rate", "slots")...); a.Err == nil {
 			t.Errorf("%+v, want an error for the cost", a)
 		}
