@@ -28,7 +28,8 @@ import (
 type span struct{ begin, end int }
 
 // revocableTakes returns the checks of a group that may have counted in a quota without a response. It leaves out those
-// that their owner is known to deny, so that a flood on an exhausted key causes no cancellations.
+// that their owner is known to deny, so that a flood on an exhausted key causes no cancellations. A take that only this node
+// will deny stays revocable, since its owner may have tokens for it.
 func (n *Node) revocableTakes(b *batch, g *group) (all []span) {
 	if b.purpose != fallback.Check || !n.ownersCancel() {
 		return nil

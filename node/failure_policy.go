@@ -117,11 +117,10 @@ func (n *Node) markDegraded(b *batch, g *group, i int) undecidedTake {
 	deniedCost := n.deniedByReplica(g, i)
 	tooLarge := t.Wanted() > t.Limit.Burst()
 	u.Exhausted = deniedCost > 0 || o.Exhausted || tooLarge || b.checks[at].peekFoundTooFew
-	if !u.Exhausted && n.recentDenials.Has(t) {
+	if !u.Exhausted && n.recentDenials.WillDeny(t) {
 		u.Exhausted = true
 		n.recentDenials.Repeat(t)
 	}
-	u.Exhausted = u.Exhausted || n.recentDenials.AboveCeiling(t)
 	if u.Op == bucket.OpPeek {
 		a.minDeniedCost = cmp.Or(deniedCost, n.recentDenials.MinCost(t))
 	}

@@ -41,7 +41,8 @@ func (n *Node) sendFirstAttempt(ctx context.Context, b *batch, g *group) {
 	}
 	g.batch = b
 	g.timeout = n.ownerTimeout(b, g)
-	if n.pathTo(g.to) == pathForwarded && n.isSlow(g.to) {
+	mayBeLate := n.pathTo(g.to) != pathLocal && (n.isSlow(g.to) || n.recentDenials.IsCounting(g.begin))
+	if mayBeLate {
 		n.markExpectedDenials(g)
 	}
 	n.send(ctx, g.timeout, g)
@@ -63,13 +64,13 @@ func (n *Node) ownerTimeout(b *batch, g *group) time.Duration {
 	return b.timeout
 }
 
-// markExpectedDenials sets DropIfLate on the takes for a slow owner whose keys were denied recently. This node denies
-// them if the owner is late again, so they must not use up the tokens that refill in the meantime.
+// markExpectedDenials sets DropIfLate on the takes that this node will deny if their owner is late. They must not use up
+// the tokens that refill in the meantime.
 func (n *Node) markExpectedDenials(g *group) {
 	for i := range g.takes {
 		t := &g.takes[i]
 		if !t.DropIfLate && t.Op() == bucket.OpTake {
-			t.DropIfLate = n.recentDenials.Has(t)
+			t.DropIfLate = n.recentDenials.WillDeny(t)
 		}
 	}
 }

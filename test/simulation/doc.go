@@ -152,6 +152,10 @@
 //
 // With -v, the test logs for each fault how many checks it has audited and excused.
 //
+// TestCeiling audits what a node allows for keys that it has denied, under fast and slow rates, a window, and short and long
+// quotas. A flood gets no more from the failure policy than from a full bucket. A client within its limit is never denied: not
+// around a period's end, not after dry runs, and not after refunds through the same node or another.
+//
 // TestPromisesOfRelays keeps a link slow, lossy or without large packets for a minute, under traffic. After 10 s both ends
 // report it as relayed, no response is degraded, and each replica has the usage of its owner. The link is direct again within 30 s
 // of healing, and changes its way at no other time. A slow or throttled node is reported, and none of its links is relayed.

@@ -26,6 +26,15 @@ func New(after time.Duration) *Breaker { return &Breaker{start: time.Now(), afte
 // IsOpen reports whether calls should fail at once.
 func (b *Breaker) IsOpen() bool { return b.open.Load() }
 
+// FailingFor returns for how long all calls have failed, or 0.
+func (b *Breaker) FailingFor() time.Duration {
+	since := b.since.Load()
+	if since == 0 {
+		return 0
+	}
+	return time.Since(b.start) - time.Duration(since)
+}
+
 // ErrUnknownHealth is the result of a call that counts neither as a success nor as a failure.
 var ErrUnknownHealth = errors.New("the outcome does not show whether the node or store works")
 

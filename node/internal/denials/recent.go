@@ -19,8 +19,21 @@ import (
 type Recent struct {
 	seed  maphash.Seed
 	start time.Time
-	empty atomic.Int64 // from then on all entries have expired, so an allowed operation need not look for one
-	sets  [1 << 12]denialSet
+	// After these times all denials and all counts have expired, so an allowed operation need not look for its entry.
+	denialsEnd, metersEnd deadline
+	sets                  [1 << 12]denialSet
+}
+
+// A deadline is a time since Recent.start that only moves forward.
+type deadline struct{ at atomic.Int64 }
+
+func (d *deadline) hasPassed(now time.Duration) bool { return int64(now) >= d.at.Load() }
+
+// postpone moves the deadline to this time or later.
+func (d *deadline) postpone(to time.Duration) {
+	for at := d.at.Load(); at < int64(to); at = d.at.Load() {
+		d.at.CompareAndSwap(at, int64(to+TTL)) // with a margin, so that it is rarely written
+	}
 }
 
 type bucketID struct{ name, key string }
@@ -49,7 +62,9 @@ const anyBurst = math.MaxInt64
 const TTL = time.Second
 
 // NewRecent returns an empty cache.
-func NewRecent() *Recent { return &Recent{seed: maphash.MakeSeed(), start: time.Now()} }
+func NewRecent() *Recent {
+	return &Recent{seed: maphash.MakeSeed(), start: time.Now().Add(-watchedFor)} // so that a time of 0 has expired
+}
 
 // set returns the set and the hash of a bucket. The rule's version is part of the hash, so an edit invalidates denials.
 func (d *Recent) set(t *bucket.Take) (*denialSet, uint64) {
@@ -71,7 +86,7 @@ func (s *denialSet) find(hash uint64) *denial {
 func (s *denialSet) oldest() *denial {
 	e := &s.entries[0]
 	for i := range s.entries {
-		if s.entries[i].watchedUntil < e.watchedUntil {
+		if s.entries[i].activeAt < e.activeAt {
 			e = &s.entries[i]
 		}
 	}
@@ -100,24 +115,33 @@ func (e *denial) end() { *e = denial{hash: e.hash, meter: e.meter} }
 // extend keeps an entry for another TTL. The caller holds the lock of its set.
 func (d *Recent) extend(e *denial, now time.Duration) {
 	e.expires = min(now+TTL, e.retry)
-	e.watch(now)
-	for empty := d.empty.Load(); empty < int64(e.expires); empty = d.empty.Load() {
-		d.empty.CompareAndSwap(empty, int64(e.expires+TTL)) // with a margin, so that it is rarely written
+	d.denialsEnd.postpone(e.expires)
+	d.watch(e, now)
+}
+
+// watch renews the meter of a key that has been denied. The caller holds the lock of its set.
+func (d *Recent) watch(e *denial, now time.Duration) {
+	e.recordDenial(now)
+	if e.used > 0 {
+		d.metersEnd.postpone(now + watchedFor)
 	}
 }
 
 // Add learns from a decision: it remembers a denial, and forgets one that an allowed operation disproves.
 func (d *Recent) Add(t *bucket.Take, o *bucket.Outcome, at time.Time) {
 	now := at.Sub(d.start)
-	if o.Allowed && int64(now) >= d.empty.Load() {
+	if o.Allowed && d.denialsEnd.hasPassed(now) && d.metersEnd.hasPassed(now) {
 		return
 	}
 	s, hash := d.set(t)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	op, e := t.Op(), s.find(hash)
-	if o.Allowed && e != nil && e.isDisprovedBy(t, o) {
-		e.end()
+	if o.Allowed && e != nil {
+		e.followOwner(t, o, now)
+		if e.isDisprovedBy(t, o) {
+			e.end()
+		}
 	}
 	if o.Allowed || !t.Asks() {
 		return
@@ -151,7 +175,8 @@ func (d *Recent) Add(t *bucket.Take, o *bucket.Outcome, at time.Time) {
 const confirmedFor = 20 * time.Millisecond
 
 // AddFromReplica learns from the verdict of a replica. A replica lags, so it disproves only a denial that it has confirmed before.
-func (d *Recent) AddFromReplica(t *bucket.Take, o *bucket.Outcome, at time.Time) {
+// ownerDownFor is how long the owner has failed to respond, or 0 if it still got this check.
+func (d *Recent) AddFromReplica(t *bucket.Take, o *bucket.Outcome, at time.Time, ownerDownFor time.Duration) {
 	if !o.Allowed {
 		d.Add(t, o, at)
 	}
@@ -161,9 +186,12 @@ func (d *Recent) AddFromReplica(t *bucket.Take, o *bucket.Outcome, at time.Time)
 	switch e := s.find(hash); {
 	case e == nil:
 	case !o.Allowed:
-		e.confirmed = at.Sub(d.start) + 1
-	case e.confirmed != 0 && e.isDisprovedBy(t, o):
-		e.end()
+		e.confirmed = at.Sub(d.start)
+	default:
+		e.followReplica(t, o, at.Sub(d.start), ownerDownFor)
+		if e.confirmed != 0 && e.isDisprovedBy(t, o) {
+			e.end()
+		}
 	}
 }
 
@@ -185,6 +213,15 @@ func (d *Recent) Has(t *bucket.Take) bool {
 	return s.find(hash).denies(t, time.Since(d.start))
 }
 
+// WillDeny reports whether this node denies a take if its owner is late: Has is true, or the take is above the ceiling.
+func (d *Recent) WillDeny(t *bucket.Take) bool {
+	s, hash := d.set(t)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	e, now := s.find(hash), time.Since(d.start)
+	return e.denies(t, now) || e.isAboveCeiling(t, now)
+}
+
 // MinCost returns the smallest cost of a take that the bucket is known to deny, or 0.
 func (d *Recent) MinCost(t *bucket.Take) int64 {
 	s, hash := d.set(t)
@@ -196,13 +233,16 @@ func (d *Recent) MinCost(t *bucket.Take) int64 {
 	return 0
 }
 
-// Repeat records that this node has repeated a denial without the owner. So a client that keeps calling stays
+// Repeat records that this node has denied a take without the owner. So a client that keeps calling stays
 // denied until its tokens return, however long the owner is slow.
 func (d *Recent) Repeat(t *bucket.Take) {
 	s, hash := d.set(t)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if e, now := s.find(hash), time.Since(d.start); e.covers(t.Limit, t.Wanted(), now) {
+	switch e, now := s.find(hash), time.Since(d.start); {
+	case e.covers(t.Limit, t.Wanted(), now):
 		d.extend(e, now)
+	case e != nil:
+		d.watch(e, now)
 	}
 }

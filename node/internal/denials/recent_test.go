@@ -91,3 +91,21 @@ func TestDenialsOfManyClients(t *testing.T) {
 		}
 	})
 }
+
+// The bucket's other usage may expire at any moment, so the count must not stay at that level.
+func TestConfirmedRefundLeavesTheCount(t *testing.T) {
+	window, err := bucket.NewWindow(5, time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		d, whole := NewRecent(), bucket.Take{Limit: window, Cost: 5}
+		d.Add(&whole, new(bucket.Outcome), time.Now())
+		d.CountAllowed(&bucket.Take{Limit: window, Cost: 1})
+		before := d.WillDeny(&whole)
+		d.Add(&bucket.Take{Limit: window, Cost: -1}, &bucket.Outcome{Decision: bucket.Decision{Allowed: true, Burst: 5, Remaining: 1}}, time.Now())
+		if after := d.WillDeny(&whole); !before || after {
+			t.Errorf("the whole window is denied before the refund: %t, and after it: %t", before, after)
+		}
+	})
+}
