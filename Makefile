@@ -58,12 +58,14 @@ example: build ## Starts the example application, with plans, a login and invoic
 TEST_BINARY := $(CURDIR)/bin/test/tokenring
 TEST = TEST_BINARY='$(TEST_BINARY)' go test -vet=off
 # The packages of -whole use the Docker engine, or download tools. The first ones in SYSTEM take longest.
-SIDE_BY_SIDE = TEST_BINARY='$(TEST_BINARY)' go run ./test/testrun -whole '/(compose|dist|released)$$' -alone 'Million|MemoryOfWaitingBatches'
+SIDE_BY_SIDE = TEST_BINARY='$(TEST_BINARY)' go run ./test/testrun $(TEST_JSON) -whole '/(compose|dist|released)$$' -alone 'Million|MemoryOfWaitingBatches'
 SYSTEM = ./test/compose ./test/nemesis ./test/dist $(shell go list ./test/... | grep -v /simulation)
 # Go caches the results of the simulation and of unit tests while their code is unchanged, unless SEED is set, which may be
 # "fresh". The system tests and the simulation with the race detector always run, since they explore other schedules each time.
 CACHED = $(if $(SEED),-count=1)
-SIMULATE = go run ./test/simulation/repeatable $(CACHED)
+SIMULATE = go run ./test/simulation/repeatable $(TEST_JSON) $(CACHED)
+# It runs targets side by side, and counts their tests if TEST_JSON is -json.
+PARTS = go run ./test/internal/parts -jobs $(or $(JOBS),2)
 
 .PHONY: test-binary
 test-binary:
@@ -77,11 +79,11 @@ test-deps: ## Installs Redis, gateways, Prometheus, Redis clients and web framew
 # With RACE=1, the short simulation is left out: make test-long begins with the same seeds.
 .PHONY: test
 test: ## Runs the tests without the long ones, and lists those that lack a program: two minutes
-	@test/parts.sh $(MAKE) $(if $(RACE),test-race test-norace,test-unit test-simulation) test-system
+	@TEST_JSON=-json $(PARTS) $(if $(RACE),test-race test-norace,test-unit test-simulation) test-system
 
 .PHONY: test-long
 test-long: ## Runs the long system tests and the long simulation: 15 minutes
-	@test/parts.sh $(MAKE) test-simulation-long test-simulation-race test-system-long
+	@TEST_JSON=-json $(PARTS) test-simulation-long test-simulation-race test-system-long
 
 .PHONY: test-all
 test-all: ## Runs make test RACE=1, which has the unit tests in full and with the race detector, and make test-long
@@ -89,13 +91,13 @@ test-all: ## Runs make test RACE=1, which has the unit tests in full and with th
 
 .PHONY: test-unit test-race test-norace test-system test-system-long test-simulation test-simulation-long test-simulation-race
 test-unit:
-	@go test -vet=off $(CACHED) -short -p 3 -parallel 4 $(UNIT)
+	@go test -vet=off $(TEST_JSON) $(CACHED) -short -p 3 -parallel 4 $(UNIT)
 
 test-race:
-	@go run ./test/race $(CACHED) -p 3 $(UNIT)
+	@go run ./test/race $(TEST_JSON) $(CACHED) -p 3 $(UNIT)
 
 test-norace:
-	tests=$$(test/select.sh norace) && go test -vet=off $(CACHED) -p 1 $$tests
+	tests=$$(test/select.sh norace) && go test -vet=off $(TEST_JSON) $(CACHED) -p 1 $$tests
 
 test-system: test-binary
 	@$(SIDE_BY_SIDE) -short -skip "$$(test/select.sh only)" $(ARGS) $(SYSTEM)
@@ -117,7 +119,7 @@ test-simulation-long:
 # The race detector makes each seed slow, so make chaos runs most of them.
 RACE_SEEDS = 2
 test-simulation-race:
-	SEED=1001 go run ./test/race -count=1 -timeout 2h -run 'Once|Broken' ./test/simulation -args -seeds $(RACE_SEEDS)
+	SEED=1001 go run ./test/race $(TEST_JSON) -count=1 -timeout 2h -run 'Once|Broken' ./test/simulation -args -seeds $(RACE_SEEDS)
 
 .PHONY: upgrade
 upgrade: ## Tests rolling upgrades and rollbacks of each release under load, and enabling encryption
@@ -138,7 +140,7 @@ chaos: ## Runs all randomized tests with fresh seeds and in their longest form: 
 ifdef SEED
 	CHAOS=full SEED=$(SEED) go test -count=1 -v -run TestNemesis ./test/nemesis
 else
-	@CHAOS=full SEED=fresh JOBS=1 test/parts.sh $(MAKE) chaos-unit chaos-simulation chaos-fuzz chaos-system
+	@CHAOS=full SEED=fresh $(PARTS) -jobs 1 chaos-unit chaos-simulation chaos-fuzz chaos-system
 endif
 
 .PHONY: chaos-unit chaos-simulation chaos-fuzz chaos-system
@@ -152,6 +154,7 @@ chaos-simulation:
 	$(SIMULATE) -timeout 90m -run 'Once|Broken' -seeds 2000
 	$(SIMULATE) -timeout 30m -run Promises -seeds 100
 	$(SIMULATE) -timeout 30m -run PartialFaults -seeds 100
+	$(SIMULATE) -timeout 30m -run Ceiling -seeds 20
 	CHAOS= $(MAKE) --no-print-directory test-simulation-race RACE_SEEDS=10
 
 chaos-fuzz:

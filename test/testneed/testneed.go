@@ -2,7 +2,7 @@
 // CI=true it fails, so that CI cannot pass without having run it.
 //
 // In both cases the message is one line, such as "missing: nginx". If TEST_MISSING names a file, each skip appends the
-// need, a tab and the test's name to it, so that make test can list them.
+// need, a tab and the test's name to it, so that make test can count them.
 package testneed
 
 import (

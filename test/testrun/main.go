@@ -36,6 +36,7 @@ type options struct {
 	timeout  time.Duration // of one test
 	short    bool
 	verbose  bool
+	json     bool
 }
 
 func main() {
@@ -58,6 +59,7 @@ func main() {
 	flag.DurationVar(&o.timeout, "timeout", 10*time.Minute, "time limit of each test")
 	flag.BoolVar(&o.short, "short", false, "as in go test")
 	flag.BoolVar(&o.verbose, "v", false, "print the log of each test")
+	flag.BoolVar(&o.json, "json", false, "also print the result of each top-level test as an event of go test -json")
 	flag.Parse()
 
 	// Tests have their own sessions, so signals from the terminal do not reach them.

@@ -80,13 +80,31 @@ func run(ctx context.Context, o options, packages []string, w io.Writer) error {
 	var results []result
 	for r := range finished {
 		if results = append(results, r); r.started && (r.err != nil || o.verbose) {
-			fmt.Fprintf(w, "=== %v: %.1f s, %.1f s of CPU\n%s", r.test, r.took.Seconds(), r.cpu.Seconds(), r.log)
+			fmt.Fprintf(w, "=== %v: %.1f s, %.1f s of CPU\n%s\n", r.test, r.took.Seconds(), r.cpu.Seconds(), strings.TrimSuffix(r.log, "\n"))
+		}
+		if o.json && r.started {
+			r.printEvents(w)
 		}
 	}
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
 	return summarize(w, results)
+}
+
+// printEvents prints the result of each test, which it reads from the verbose log. A test without one has ended its process.
+func (r result) printEvents(w io.Writer) {
+	const event = `{"Action":%q,"Package":%q,"Test":%q}` + "\n"
+	for _, name := range r.names {
+		action := "fail"
+		if found := regexp.MustCompile(`--- (PASS|SKIP): ` + name + ` `).FindStringSubmatch(r.log); found != nil {
+			action = strings.ToLower(found[1])
+		}
+		fmt.Fprintf(w, event, action, r.pkg, name)
+	}
+	if r.err != nil {
+		fmt.Fprintf(w, event, "fail", r.pkg, "")
+	}
 }
 
 // parallel returns how many tests may run at a time while this one does.
@@ -100,7 +118,7 @@ func (t test) parallel(o options) int {
 func (t test) run(ctx context.Context, o options, isolated bool) result {
 	args := []string{
 		t.binary, "-test.run=^(" + strings.Join(t.names, "|") + ")$", "-test.paniconexit0", "-test.timeout=" + o.timeout.String(),
-		"-test.short=" + strconv.FormatBool(o.short), "-test.v=" + strconv.FormatBool(o.verbose),
+		"-test.short=" + strconv.FormatBool(o.short), "-test.v=" + strconv.FormatBool(o.verbose || o.json),
 	}
 	if isolated {
 		args = slices.Concat(inNamespace, args)

@@ -50,6 +50,12 @@ func TestRun(t *testing.T) {
 		expect(t, only("Fails|Panics|Exits|Passes"), false, "4 test processes, 3 failed", "a wrong count", "a nil map",
 			"FAIL\tsample.TestFails", "FAIL\tsample.TestPanics", "FAIL\tsample.TestExits")
 	})
+	t.Run("prints events", func(t *testing.T) {
+		o := only("Exits|Passes")
+		o.json = true
+		const event = `{"Action":%q,"Package":"github.com/tokenring/tokenring/test/testrun/testdata/sample","Test":%q}`
+		expect(t, o, false, fmt.Sprintf(event, "pass", "TestPasses"), fmt.Sprintf(event, "fail", "TestExits"))
+	})
 	t.Run("ends a test that hangs", func(t *testing.T) {
 		o := only("Hangs")
 		o.timeout = 100 * time.Millisecond
