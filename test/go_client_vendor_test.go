@@ -9,7 +9,7 @@ import (
 
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
-	"github.com/tokenring/tokenring/test/speed"
+	"github.com/tokenring/tokenring/test/wait"
 	"github.com/tokenring/tokenring/transport/client"
 )
 
@@ -37,7 +37,8 @@ func TestGoClientsShareAVendor(t *testing.T) {
   - {name: requests, rate: 500/m, max_wait: 1m, colocate_with: tokens}`})
 	cluster.WaitSettled(false)
 	nodes := cluster.Nodes()
-	c, check := goClientOf(t, nodes...), client.Check{Limits: []string{"requests", "tokens"}, Costs: []int64{1, 100}}
+	var c *client.Client
+	check := client.Check{Limits: []string{"requests", "tokens"}, Costs: []int64{1, 100}}
 	const keys = 200
 	forwards := func() (sum float64) {
 		for _, from := range nodes {
@@ -58,14 +59,16 @@ func TestGoClientsShareAVendor(t *testing.T) {
 		}
 		return forwards() - before
 	}
-	first, second := round(), round()
-	t.Logf("%v of %d checks were forwarded at first, and then %v", first, keys, second)
-	if first < keys/3 {
-		t.Error("expected about two thirds at first")
-	}
-	if second > keys/10 {
-		speed.Errorf(t, "%v forwards with known owners", second) // the client avoids an owner that seems slow
-	}
+	// A client avoids an owner that has been slow, as any can be on a busy machine. So each attempt has a new client.
+	wait.For(t, harness.Slow, "a client whose second round needs few forwards", func() bool {
+		c = goClientOf(t, nodes...)
+		first, second := round(), round()
+		t.Logf("%v of %d checks were forwarded at first, and then %v", first, keys, second)
+		if first < keys/3 {
+			t.Fatal("expected about two thirds at first")
+		}
+		return second <= keys/10
+	})
 
 	if a, err := goClientOf(t, nodes[0]).Pause(t.Context(), "tokens", check.Key, time.Hour); err != nil || a.PausedFor == 0 {
 		t.Fatalf("%+v, %v", a, err)

@@ -114,7 +114,7 @@ func slowNode(t *testing.T, c *harness.Cluster, fault partialFault) {
 	awaitShown(t, n[1], "/metrics", `tokenring_slow_members{peer="node-1"} 1`)
 	awaitShown(t, n[1], "/v1/overview", "node-1 is slow: it keeps responding late to node-2, node-3")
 	if own := n[0].Operate("GET", "/v1/members", ""); strings.Contains(own, "slow") {
-		speed.Errorf(t, "node-1 blames its own pauses on others: %s", own)
+		t.Errorf("node-1 blames its own pauses on others: %s", own)
 	}
 }
 
@@ -197,9 +197,9 @@ func (a *exhaustedAudit) end(t *testing.T) {
 	if checks == 0 {
 		t.Error("no check got a response")
 	}
-	// On a busy machine, replicas are late too.
-	if passed*1000 > checks || refused > 0 {
-		speed.Errorf(t, "want at most one in a thousand to pass, and no new key to be denied")
+	// On a busy machine, a replica is sometimes late too. The simulation knows when, and lets no other check pass.
+	if passed*50 > checks || refused > 0 {
+		t.Error("want at most 2 % to pass, and no new key to be denied")
 	}
 }
 

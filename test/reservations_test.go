@@ -60,8 +60,15 @@ func TestWorkersKeepToARate(t *testing.T) {
 		if inASecond > vendorRate+1 || excess > 0 {
 			t.Errorf("%d starts in a second, and %.2f more in some interval than the limit allows", inASecond, excess)
 		}
-		if fair := int64(1000 * workers / vendorRate); used < 0.98 || longest > fair+100 {
-			speed.Errorf(t, "%.2f%% of the rate with waits of up to %d ms, expected 98%% and about %d ms", 100*used, longest, fair)
+		if used < 0.98 { // workers that get no CPU time leave permits unused
+			speed.Errorf(t, "%.2f%% of the rate, expected 98%%", 100*used)
+		}
+		// A handover prolongs the queue by its own duration. Reservations that count twice would double it.
+		fair := int64(1000 * workers / vendorRate)
+		if longest >= 2*fair {
+			t.Errorf("waits of up to %d ms, expected about %d ms", longest, fair)
+		} else if longest > fair+100 {
+			speed.Errorf(t, "waits of up to %d ms, expected about %d ms", longest, fair)
 		}
 	})
 }

@@ -122,8 +122,12 @@ func TestOutage(t *testing.T) {
 				t.Errorf("%+v got %+v", step, r)
 			}
 		}
+		begin := time.Now()
 		for range 50 {
 			c.timed(t, 100*time.Millisecond, "charge", check{Limit: "tokens", Key: "outage", Cost: cost(3)})
+		}
+		if took := time.Since(begin); took >= 50*brief/2 {
+			t.Errorf("50 charges took %v, so they have waited for the node", took)
 		}
 		c.timed(t, 100*time.Millisecond, "refund", check{Limit: "tokens", Key: "outage", Cost: cost(50)})
 		c.leave(entered)

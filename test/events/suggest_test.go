@@ -16,7 +16,6 @@ import (
 
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
-	"github.com/tokenring/tokenring/test/speed"
 	"github.com/tokenring/tokenring/test/testseed"
 	"github.com/tokenring/tokenring/test/wait"
 )
@@ -93,11 +92,14 @@ func TestPredictionsMatchShadowMode(t *testing.T) {
 			}
 		}
 		ofKeys, ofRequests := float64(len(denials[limit]))/keys, float64(denied)/float64(len(requests))
-		report := t.Logf
-		if off := max(math.Abs(own.KeysDenied-ofKeys), math.Abs(own.RequestsDenied-ofRequests)); off > 0.02 || denied == 0 {
-			if report = t.Errorf; rate == "20/s" { // on a busy machine, a check is sampled a good part of a second after its decision
-				report = func(format string, args ...any) { speed.Errorf(t, format, args...) }
-			}
+		// On a busy machine, a check is sampled a good part of a second after its decision. TestPredictions of package traffic
+		// holds rates per second to two points, on a virtual clock.
+		report, tolerance := t.Logf, 0.02
+		if rate == "20/s" {
+			tolerance = 0.1
+		}
+		if off := max(math.Abs(own.KeysDenied-ofKeys), math.Abs(own.RequestsDenied-ofRequests)); off > tolerance || denied == 0 {
+			report = t.Errorf
 		}
 		report("%s: predicted %.2f%% of the keys and %.2f%% of the requests, and denied %.2f%% and %.2f%%", rate, 100*own.KeysDenied, 100*own.RequestsDenied, 100*ofKeys, 100*ofRequests)
 	}

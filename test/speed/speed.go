@@ -2,6 +2,7 @@
 //
 // They apply only with SPEED=1, which `make speed` sets, and need an idle machine. test/select.sh selects the tests of all
 // files that use this package. A time that the manual promises also needs a test on a virtual clock, which always runs.
+// A count of tokens, checks or messages is not speed: give it a bound that a busy machine keeps, and report it with t.Errorf.
 package speed
 
 import (
