@@ -361,13 +361,18 @@ func withSharedStore(t *testing.T) *Node {
 	return setLimits(t, cluster(t, Config{Store: Memory(bucket.New(bucket.Config{Shards: ring.Partitions}))}), colocatedLimits)
 }
 
+// ban bans a key at the node under test.
+func (c *trio) ban(limit, key string) {
+	n := c.nodes["self"]
+	registry := limits.NewRegistry(limits.RegistryConfig{Node: "self", Read: n.Limits(), OnChange: n.SetLimits})
+	if _, err := registry.PutLayer("", limits.Ban, limits.ID{Limit: limit, Key: key}, 0, time.Time{}); err != nil {
+		c.Fatal(err)
+	}
+}
+
 func TestOneStepWithKeysThatNeedNoBucket(t *testing.T) {
 	withColocation(t, func(c *trio) {
-		n := c.nodes["self"]
-		registry := limits.NewRegistry(limits.RegistryConfig{Node: "self", Read: n.Limits(), OnChange: n.SetLimits})
-		if _, err := registry.PutLayer("", limits.Ban, limits.ID{Limit: "planned", Key: "banned"}, 0, time.Time{}); err != nil {
-			t.Fatal(err)
-		}
+		c.ban("planned", "banned")
 		for key, used := range map[string]int64{"banned": 0, "blocked": 0, "vip": 1} {
 			a := c.check(jointly(key, 1, "rate", "planned", "slots")...)
 			if a.Allowed != (used == 1) || (a.Lease != "") != a.Allowed || (a.BannedFor != 0) != (key == "banned") {
@@ -381,11 +386,7 @@ func TestOneStepWithKeysThatNeedNoBucket(t *testing.T) {
 // A rollback would hide the usage, but other checks could be denied for it in the meantime.
 func TestRefusedOneStepSendsNoTake(t *testing.T) {
 	withColocation(t, func(c *trio) {
-		n := c.nodes["self"]
-		registry := limits.NewRegistry(limits.RegistryConfig{Node: "self", Read: n.Limits(), OnChange: n.SetLimits})
-		if _, err := registry.PutLayer("", limits.Ban, limits.ID{Limit: "shadow", Key: "k"}, 0, time.Time{}); err != nil {
-			t.Fatal(err)
-		}
+		c.ban("shadow", "k")
 		c.peers.set("b", func(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
 			for _, take := range takes {
 				if take.Op() != bucket.OpPeek {

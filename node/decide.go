@@ -293,7 +293,7 @@ func (b *batch) useHiddenRule(i int, name string, rule *limits.Rule) (*limits.Ru
 // operator's peek at a quota.
 func reachesHiddenBucket(c *Check, limit bucket.Limit) bool {
 	switch op := c.Op(); op {
-	case bucket.OpTake, bucket.OpPause:
+	case bucket.OpTake, bucket.OpAcquire, bucket.OpPause:
 		return false
 	case bucket.OpPeek:
 		return c.Recall && limit.IsQuota() && op.Fits(limit)

@@ -117,6 +117,8 @@ func leaseFor(c *Check, r *limits.Rule) (bucket.LeaseID, error) {
 	case c.DryCost > 1 && kinds.RowOf(r.Limit).Leases:
 	case op.Fits(r.Limit):
 		return c.lease, nil
+	case op == bucket.OpAcquire && r.Limit.Burst() == 0:
+		return bucket.LeaseID{}, nil // a part of a multi-limit check, whose key is banned
 	case op == bucket.OpTake && c.Cost == 1:
 		return newLeaseID(), nil // a take with a lease id acquires a slot
 	case op.Needs() == bucket.LeaseHolder:

@@ -301,3 +301,24 @@ func TestBannedKeyCannotRenew(t *testing.T) {
 		}
 	})
 }
+
+// A check of several limits has its lease id before it takes. That must not give a slot to a key that needs no bucket.
+func TestKeyWithoutABucketGetsNoSlotBesideAnotherLimit(t *testing.T) {
+	withTrio(t, "c", true, func(c *trio) {
+		// The owner has no overrides, so its peeks show the buckets.
+		setLimits(c.T, c.nodes["self"], `limits:
+  - {name: rate, rate: 1/h, burst: 5}
+  - {name: slots, concurrent: 1, hold: 1h, overrides: [{key: blocked, burst: 0}, {key: vip, unlimited: true}]}`)
+		c.ban("slots", "banned")
+		for key, allowed := range map[string]bool{"banned": false, "blocked": false, "vip": true} {
+			for _, names := range [][]string{{"slots"}, {"rate", "slots"}, {"slots", "rate"}} {
+				if a := c.check(jointly(key, 1, names...)...); a.Allowed != allowed || a.Err != nil || a.Lease != "" {
+					c.Errorf("%s under %v: %+v, want allowed %t without a lease", key, names, a, allowed)
+				}
+			}
+			if a := c.nodes["b"].one(c.Context(), Check{Limit: "slots", Key: key}); a.Remaining != 1 {
+				c.Errorf("%s: %+v, want the slot to be free", key, a)
+			}
+		}
+	})
+}
