@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/test/long"
 )
 
@@ -36,6 +37,36 @@ var promises = []promise{
 		c.partition(c.rand.IntN(2) == 0)
 		c.serve(c.upTo(8 * time.Second))
 		c.reconnect()
+	}},
+	{"lossy links heal", 7 * time.Second, func(c *cluster) {
+		for i, m := range c.machines {
+			c.impair(impairment{loss: 30}, bothWays.between(m, c.machines[:i]...))
+		}
+		c.serve(5 * time.Second)
+		c.reconnect()
+	}},
+}
+
+// longestSilence is for how long the keys of a stalled or unreachable owner may follow the failure policy.
+const longestSilence = 3 * time.Second
+
+// silences hit the first of three nodes, and do not end. Each returns the nodes that must get decisions all the same.
+var silences = []struct {
+	name     string
+	minNodes int
+	inject   func(*cluster) []*process
+}{
+	{"a node stalls", 0, func(c *cluster) []*process {
+		c.first().stall(time.Hour)
+		return c.running()[1:]
+	}},
+	{"both sides of a network partition", 0, func(c *cluster) []*process {
+		c.cutOff(false)
+		return c.running()
+	}},
+	{"the side that has the minimum", 2, func(c *cluster) []*process {
+		c.cutOff(false)
+		return c.running()[1:]
 	}},
 }
 
@@ -81,6 +112,56 @@ func TestPromises(t *testing.T) {
 		t.Run(p.name, func(t *testing.T) {
 			eachSeed(t, long.Form[uint64](1, 5), new(totals), func(c *cluster) { c.keep(p) })
 		})
+	}
+}
+
+func TestPromisesDuringASilence(t *testing.T) {
+	for _, s := range silences {
+		t.Run(s.name, func(t *testing.T) {
+			eachSeed(t, long.Form[uint64](1, 5), new(totals), func(c *cluster) {
+				defer c.close()
+				c.reshape(3, 1)
+				for _, m := range c.machines {
+					m.flags.minNodes = s.minNodes
+				}
+				c.heal()
+				c.wantDecisionsAfter(longestSilence, s.inject(c))
+			})
+		})
+	}
+}
+
+// The nodes of a new cluster start at the same moment.
+func TestPromisesOfAStart(t *testing.T) {
+	eachSeed(t, long.Form[uint64](1, 5), new(totals), func(c *cluster) {
+		defer c.close()
+		c.reshape(3, 1)
+		c.startAll()
+		c.wantDecisionsAfter(3*time.Second, c.running())
+	})
+}
+
+// wantDecisionsAfter serves clients for some time. Then these nodes must be ready, and get a decision for each partition.
+func (c *cluster) wantDecisionsAfter(d time.Duration, nodes []*process) {
+	c.serve(d - 2*stepEvery) // the last step may take that long
+	var peeks []node.Check
+	for _, a := range c.ledger.of("deny") {
+		peeks = append(peeks, a.check(0))
+	}
+	decided := 0
+	for _, p := range nodes {
+		if reason := p.keeper.NotReady(); reason != "" {
+			c.failf("%s is not ready after %v: %s", p.id, d, reason)
+		}
+		c.checkThen(p, peeks, func(r response) {
+			if !r.degraded() {
+				decided++
+			}
+		})
+	}
+	c.play(forwardTimeout)
+	if decided != len(nodes) {
+		c.failf("%d of %d nodes get a decision for each partition after %v", decided, len(nodes), d)
 	}
 }
 
