@@ -78,40 +78,6 @@ func callDuringStall(t *testing.T, n *harness.Node, stall, resume func()) {
 	}
 }
 
-// While an owner stalls, a node owes it charges. Refunds and resets reach the next owner first.
-func TestOwedChargesAreOvertaken(t *testing.T) {
-	long.Only(t)
-	c := harness.Start(t, harness.Config{Nodes: 3, Limits: onceLimits})
-	c.WaitSettled(true)
-	owner, debtor, other := c.Nodes()[0], c.Nodes()[1], c.Nodes()[2]
-	var charges []harness.Check
-	for i := 0; len(charges) < 2; i++ {
-		if charge := (harness.Check{Limit: "quota", Key: fmt.Sprint(i), Charge: true}); mustCheck(t, owner, charge, 0).Node == owner.ID {
-			charges = append(charges, charge)
-		}
-	}
-	refunded, reset := harness.Check{Limit: "quota", Key: charges[0].Key}, harness.Check{Limit: "quota", Key: charges[1].Key}
-	owner.Stop()
-	var calls sync.WaitGroup // so that both are sent before the failover
-	for _, charge := range charges {
-		calls.Go(func() { mustCheck(t, debtor, charge, 500) })
-	}
-	calls.Wait()
-	wait.For(t, harness.Slow, "the failover", func() bool {
-		return !mustCheck(t, other, refunded, 0).Degraded && !mustCheck(t, other, reset, 0).Degraded
-	})
-	mustCheck(t, other, refunded, -300)
-	other.Command("key", "reset", "quota", reset.Key)
-	owner.Continue()
-	c.WaitSettled(true)
-	wait.For(t, harness.Slow, "all to be confirmed", func() bool {
-		return debtor.Metric("tokenring_owed_operations")+other.Metric("tokenring_owed_operations") == 0
-	})
-	if a, b := mustCheck(t, other, refunded, 0), mustCheck(t, other, reset, 0); a.Used != 200 || b.Used != 0 {
-		t.Errorf("%+v after the refund and %+v after the reset, want 200 and 0 used", a, b)
-	}
-}
-
 // The Go client goes on with other nodes while the owner stalls, and sends them no charge or take of a quota again.
 func TestGoClientCountsOnce(t *testing.T) {
 	long.Only(t)

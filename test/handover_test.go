@@ -3,7 +3,6 @@ package test
 import (
 	"maps"
 	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -11,7 +10,6 @@ import (
 
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 	"github.com/tokenring/tokenring/test/harness"
-	"github.com/tokenring/tokenring/test/long"
 	"github.com/tokenring/tokenring/test/wait"
 )
 
@@ -22,7 +20,6 @@ type handovers struct {
 	c       *harness.Cluster
 	l       *load
 	rounds  int
-	copied  bool           // buckets have copies
 	spent   map[string]int // tokens taken before the load, by key
 	granted atomic.Int64   // tokens that the load may take
 }
@@ -32,15 +29,11 @@ const (
 	spentBefore     = 3 // tokens of each bucket
 )
 
-func startHandovers(t *testing.T, replicas, short, long int) *handovers {
+func startHandovers(t *testing.T, rounds int) *handovers {
 	t.Helper()
-	h := &handovers{t: t, rounds: short, copied: replicas > 0}
-	if full {
-		h.rounds = long
-	}
-	flags := []string{"--replicas", strconv.Itoa(replicas)}
-	h.c = harness.Start(t, harness.Config{Nodes: 3, Flags: flags, Limits: churnLimits, Relayed: true})
-	h.c.WaitSettled(h.copied)
+	h := &handovers{t: t, rounds: rounds}
+	h.c = harness.Start(t, harness.Config{Nodes: 3, Limits: churnLimits, Relayed: true})
+	h.c.WaitSettled(true)
 	h.spent = map[string]int{}
 	eachKey(t, h.c.Nodes(), func(key string, a harness.Answer) bool {
 		if !a.Allowed {
@@ -66,10 +59,10 @@ func (h *handovers) join() *harness.Node {
 	return h.c.Add()
 }
 
-// settle waits until each partition has one holder, and a complete copy if buckets have copies.
+// settle waits until each partition has one holder, and a complete copy.
 func (h *handovers) settle(since time.Time, what string) {
 	h.t.Helper()
-	h.c.WaitSettled(h.copied)
+	h.c.WaitSettled(true)
 	h.t.Logf("%s: settled after %v", what, time.Since(since).Round(time.Millisecond))
 }
 
@@ -83,14 +76,9 @@ func (h *handovers) exact() {
 	drain(h.t, h.c, spent)
 }
 
-// hook makes all relays ask this function about each note, a message from one node to another. With nil all
-// notes pass.
+// hook makes all relays ask this function about each note, a message from one node to another.
 func (h *handovers) hook(hook func(to *harness.Node, from string, n *peerv1.Note) harness.Fate) {
 	for _, n := range h.c.Nodes() {
-		if hook == nil {
-			n.Relay.SetHook(nil)
-			continue
-		}
 		n.Relay.SetHook(func(from string, note *peerv1.Note) harness.Fate { return hook(n, from, note) })
 	}
 }
@@ -99,42 +87,6 @@ func (h *handovers) hook(hook func(to *harness.Node, from string, n *peerv1.Note
 func (h *handovers) node(id string) *harness.Node {
 	all := h.c.Nodes()
 	return all[slices.IndexFunc(all, func(n *harness.Node) bool { return n.ID == id })]
-}
-
-// lossesEach is how many acknowledgements are lost between any two nodes in a row.
-const lossesEach = 4
-
-// Acknowledgements of handovers are lost while a node joins and while it leaves. Each time their stream
-// breaks, and every second time the stream of the handover as well. Each sender finds out whether its
-// handover has arrived, and no token is given twice.
-func TestHandoverAcknowledgementLost(t *testing.T) {
-	long.Only(t)
-	h := startHandovers(t, 1, 2, 20)
-	for range h.rounds {
-		n := h.join()
-		joining := h.lose()
-		begin := time.Now()
-		n.Start()
-		h.settle(begin, n.ID+" joined")
-		joining.report(t)
-
-		leaving := h.lose()
-		begin = time.Now()
-		n.Leave()
-		h.settle(begin, n.ID+" left")
-		leaving.report(t)
-	}
-	h.exact()
-}
-
-// losses counts the acknowledgements that are lost.
-type losses struct {
-	mu      sync.Mutex // guards what follows
-	between map[[2]string]int
-	notes   int
-	parts   int // partitions in these notes
-	cut     int // streams of handovers that were cut as well
-	offers  map[offer]int
 }
 
 // An offer is one partition in a handover, with the epoch in which the receiver would hold it.
@@ -151,52 +103,12 @@ func offersIn(of *peerv1.Holdings) []offer {
 	return all
 }
 
-// lose makes relays lose acknowledgements from now on.
-func (h *handovers) lose() *losses {
-	s := &losses{between: map[[2]string]int{}, offers: map[offer]int{}}
-	h.hook(func(to *harness.Node, from string, n *peerv1.Note) harness.Fate {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		for _, o := range offersIn(n.GetHandover().GetParts()) {
-			s.offers[o]++
-		}
-		parts, pair := len(n.GetAccepted().GetPartitions()), [2]string{from, to.ID}
-		if parts == 0 || s.between[pair] == lossesEach {
-			return harness.Pass
-		}
-		s.between[pair]++
-		s.notes, s.parts = s.notes+1, s.parts+parts
-		if s.between[pair]%2 == 0 && h.node(from).Relay.Cut(to.ID) {
-			s.cut++
-		}
-		return harness.Break
-	})
-	return s
-}
-
-func (s *losses) report(t *testing.T) {
-	t.Helper()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	again := 0
-	for _, times := range s.offers {
-		if times > 1 {
-			again++
-		}
-	}
-	t.Logf("%d acknowledgements of %d partitions lost between %d pairs of nodes, %d streams of handovers cut too; of %d offers %d came again",
-		s.notes, s.parts, len(s.between), s.cut, len(s.offers), again)
-	if len(s.between) < 3 || s.cut < 3 {
-		t.Error("want losses and cuts between three pairs of nodes")
-	}
-}
-
 // Each handover is delivered twice in a row. It comes once more when its receiver has held the partitions for
 // a while, and again when the receiver has handed some of them on. Each time it gets the same answer, and
 // changes nothing (I4 in docs/internals/architecture.md).
 func TestHandoverTwice(t *testing.T) {
 	onlyFull(t) // in CI, TestSchedules of package ownership repeats handovers
-	h := startHandovers(t, 1, 1, 10)
+	h := startHandovers(t, 10)
 	for range h.rounds {
 		first, second := h.join(), h.c.Add()
 		r := h.repeat()

@@ -2,7 +2,6 @@ package test
 
 import (
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -28,49 +27,6 @@ limits:
 `
 
 func churnKey(i int) string { return fmt.Sprintf("churn-%d", i%churnKeys) }
-
-// changes takes a cluster of three nodes through all planned changes. It grows to six nodes and shrinks
-// again, each node is restarted, and each is replaced by a new one. After every change step is called. With
-// few, there is one change of each kind, and no node is replaced.
-func changes(t *testing.T, c *harness.Cluster, l *load, few bool, step func(what string)) {
-	t.Helper()
-	grow := func() {
-		c.Add().Start()
-		c.WaitReady()
-		l.ask(running(c)...)
-	}
-	shrink := func(n *harness.Node) {
-		l.ask(slices.DeleteFunc(running(c), func(o *harness.Node) bool { return o == n })...)
-		n.Leave()
-	}
-	most, restarts, replacements := 6, 3, 3
-	if few {
-		most, restarts, replacements = 4, 1, 0
-	}
-	for size := 4; size <= most; size++ {
-		grow()
-		step(fmt.Sprintf("grown to %d nodes", size))
-	}
-	for size := most - 1; size >= 3; size-- {
-		shrink(running(c)[size-2]) // neither the oldest nor the newest
-		step(fmt.Sprintf("shrunk to %d nodes", size))
-	}
-	for _, n := range running(c)[:restarts] {
-		shrink(n)
-		n.Restart()
-		c.WaitReady()
-		l.ask(running(c)...)
-		step("restarted " + n.ID)
-	}
-	for _, n := range running(c)[:replacements] {
-		grow()
-		shrink(n)
-		step("replaced " + n.ID)
-	}
-}
-
-// changesCount is how often changes calls step without few.
-const changesCount = 12
 
 // A spender checks the buckets of limit ten under load. It takes tokens when a test calls spend, and else
 // only looks at them.

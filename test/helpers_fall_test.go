@@ -46,8 +46,8 @@ func (f fall) mayForget(s sample) bool {
 }
 
 // crashWindow is how long before a fall an answer may be forgotten, besides the largest replication lag until
-// then. Without copies all answers may be: always is longer than any test.
-const crashWindow, always = 10 * time.Millisecond, time.Hour
+// then.
+const crashWindow = 10 * time.Millisecond
 
 // lagOf returns the largest replication lag of a node in the last ten seconds or a little longer.
 func lagOf(t *testing.T, n *harness.Node) time.Duration {

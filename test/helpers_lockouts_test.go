@@ -73,28 +73,3 @@ func (g *customers) wantLocked(t *testing.T, end span) {
 		}
 	}
 }
-
-// wantUnlocked expects dry runs to be allowed.
-func (g *customers) wantUnlocked(t *testing.T) {
-	t.Helper()
-	for _, limit := range lockingKinds {
-		g.send(t, harness.Check{Limit: limit, DryRun: true}, func(a harness.Answer) error {
-			if !a.Allowed || a.Locked {
-				return errors.New("expected a key that is not locked")
-			}
-			return nil
-		})
-	}
-}
-
-// awaitReplicas waits until the replicas have all earlier changes. They are sent no later than new buckets of the limit
-// marker, whose arrival shows in a metric. Each call needs a prefix of its own.
-func awaitReplicas(t *testing.T, c *harness.Cluster, prefix string) {
-	t.Helper()
-	use(t, running(c)[0], "marker", prefix, 60, 1)
-	wait.For(t, harness.Slow, "a replica of each bucket", func() bool {
-		return sumOf(c, "tokenring_keys") == sumOf(c, "tokenring_copies") && sumOf(c, "tokenring_replication_unacknowledged_seconds") == 0
-	})
-}
-
-const markerLimit = "  - {name: marker, rate: 0, burst: 2}\n"

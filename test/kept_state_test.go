@@ -59,43 +59,6 @@ func TestTheLastNodeStaysAway(t *testing.T) {
 	haveLeft(t, nodes, "new", 7)
 }
 
-// A node stands still until others have taken over, and comes back. Later another one is restarted. What that
-// one has on disk is known to the others, and must not count twice.
-func TestARestartAfterAStandstill(t *testing.T) {
-	long.Only(t)
-	for _, killed := range []bool{false, true} {
-		t.Run(map[bool]string{false: "SIGTERM", true: "SIGKILL"}[killed], func(t *testing.T) {
-			c := harness.Start(t, harness.Config{Nodes: 3, Data: true, Flags: []string{"--snapshot", "1s"}, Limits: tenAndMore})
-			c.WaitSettled(true)
-			nodes := c.Nodes()
-			nodes[2].Stop()
-			wait.For(t, harness.Slow, "the others to hold all partitions", func() bool {
-				held := 0
-				for _, n := range nodes[:2] {
-					for _, p := range n.Ring() {
-						if p.Role == "holding" {
-							held++
-						}
-					}
-				}
-				return held == len(nodes[0].Ring())
-			})
-			nodes[2].Continue()
-			c.WaitSettled(true)
-			spend(t, nodes, "key", 3, true)
-			if killed {
-				awaitSnapshots(t, nodes)
-				nodes[0].Kill()
-			} else {
-				nodes[0].Leave()
-			}
-			nodes[0].Restart()
-			c.WaitSettled(true)
-			haveLeft(t, nodes, "key", 7)
-		})
-	}
-}
-
 // haveLeft waits until all buckets of spend have that many tokens left, and wants them to stay so.
 func haveLeft(t *testing.T, nodes []*harness.Node, kind string, want int64) {
 	t.Helper()

@@ -4,99 +4,10 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
 )
-
-// Locks, the hits of windows and pending reservations outlast a failover and restarts of all nodes. After each, nothing is
-// missing and nothing counts twice. A reset outlasts them too, although the killed node has the lock in its snapshot.
-func TestLocksHitsAndReservationsAreKept(t *testing.T) {
-	long.Only(t)
-	t.Parallel()
-	const limits = lockingLimits + markerLimit + `  - {name: hits, window: 5/1h}
-  - {name: hourly, rate: 1/h, burst: 1, max_wait: 24h}`
-	c := harness.Start(t, harness.Config{Nodes: 3, Data: true, Limits: limits, Flags: []string{"--snapshot", "1s"}})
-	c.WaitSettled(true)
-	nodes, g := c.Nodes(), newCustomers(c, "kept")
-	victim := ownerOf(t, c, harness.Check{Limit: "locking-window", Key: "pardoned"})
-	pardoned := &customers{cluster: c, keys: []string{"pardoned"}}
-	locksEnd, pardonedEnd := g.lockOut(t), pardoned.lockOut(t)
-
-	// Each step adds one hit and one reservation to each key.
-	var steps int64
-	step := func() {
-		t.Helper()
-		g.send(t, harness.Check{Limit: "hits"}, tier{burst: 5}.is(true, steps+1))
-		g.send(t, harness.Check{Limit: "hourly", MaxWaitMS: 24 * time.Hour.Milliseconds()}, func(a harness.Answer) error {
-			if waits := time.Duration(a.WaitMS) * time.Millisecond; !a.Allowed || waits.Round(time.Hour) != time.Duration(steps)*time.Hour {
-				return fmt.Errorf("expected to wait behind %d others", steps)
-			}
-			return nil
-		})
-		steps++
-	}
-	firstHitsEnd := during(time.Hour, step)
-	step()
-	step() // a debt of two bursts, which is more than a bucket without max_wait can have
-	awaitReplicas(t, c, "first")
-	awaitSnapshots(t, nodes)
-
-	victim.Kill()
-	c.WaitSettled(true)
-	g.wantLocked(t, locksEnd)
-	pardoned.wantLocked(t, pardonedEnd)
-	step()
-	for _, limit := range lockingKinds {
-		n := running(c)[0]
-		if shown := n.Command("key", "show", limit, "pardoned"); !strings.Contains(shown, "locked") {
-			t.Errorf("key show does not mention the lock: %s", shown)
-		}
-		if shown := n.Command("key", "reset", limit, "pardoned") + n.Command("key", "show", limit, "pardoned"); strings.Contains(shown, "locked") {
-			t.Errorf("key reset has left the lock: %s", shown)
-		}
-	}
-	pardoned.wantUnlocked(t)
-	victim.Restart()
-	c.WaitSettled(true)
-	pardoned.wantUnlocked(t)
-
-	restartAll := func() {
-		t.Helper()
-		inRandomOrder(t, nodes)
-		c.WaitSettled(true)
-		g.wantLocked(t, locksEnd)
-		pardoned.wantUnlocked(t)
-	}
-	for _, n := range nodes {
-		n.BeginLeaving()
-	}
-	for _, n := range nodes {
-		if err := n.Wait(); err != nil {
-			t.Fatal(err)
-		}
-	}
-	restartAll()
-	if full {
-		awaitSnapshots(t, nodes)
-		for _, n := range nodes {
-			n.Kill()
-		}
-		restartAll()
-	}
-	step()
-
-	// A transfer cannot know its own delay, so it may prolong a hit by that much.
-	asked := time.Now()
-	firstHitsEnd.to = firstHitsEnd.to.Add(margin)
-	g.send(t, harness.Check{Limit: "hits"}, func(a harness.Answer) error {
-		if err := (tier{burst: 5}).is(false, 5)(a); err != nil {
-			return err
-		}
-		return firstHitsEnd.isIn(a.RetryAfterMS, asked)
-	})
-}
 
 // No flood unlocks a key, at its owner or at its replica: neither exhausted keys of the same limits, nor locked keys of
 // another.

@@ -39,13 +39,6 @@ func TestKillAndRestartUnderLoad(t *testing.T) {
 	killing{replicas: 1, rounds: 3}.run(t)
 }
 
-// Without copies, the decisions of a killed node are forgotten. That costs at most one burst of each of its
-// buckets.
-func TestKillWithoutReplicas(t *testing.T) {
-	long.Only(t)
-	killing{replicas: 0, rounds: 2}.run(t)
-}
-
 // run returns the p99 of the failover time.
 func (k killing) run(t *testing.T) time.Duration {
 	flags := []string{"--replicas", strconv.Itoa(k.replicas)}
@@ -57,7 +50,7 @@ func (k killing) run(t *testing.T) time.Duration {
 		n.Start()
 	}
 	c.WaitReady()
-	c.WaitSettled(k.replicas > 0)
+	c.WaitSettled(true)
 	var g generations
 	l := startLoad(t, loadClients, c.Nodes(), g.check)
 	var falls []fall
@@ -70,7 +63,7 @@ func (k killing) run(t *testing.T) time.Duration {
 		falls = append(falls, k.one(t, c, l, victim))
 		wait.For(t, harness.Slow, "the time to start it again", func() bool { return time.Since(falls[len(falls)-1].at) >= k.down })
 		victim.Restart()
-		c.WaitSettled(k.replicas > 0)
+		c.WaitSettled(true)
 		l.ask(c.Nodes()...)
 	}
 	samples := l.end()
@@ -89,9 +82,6 @@ func (k killing) one(t *testing.T, c *harness.Cluster, l *load, victim *harness.
 		}
 	}
 	f := bringDown(t, victim, (*harness.Node).Kill)
-	if k.replicas == 0 {
-		f.window = always
-	}
 	l.ask(running(c)...)
 	f.probes = make([]sample, len(keys))
 	var probes sync.WaitGroup

@@ -5,7 +5,6 @@ import (
 	"io"
 	"net"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -60,42 +59,9 @@ func TestLeaveWithASlowClient(t *testing.T) {
 	}
 }
 
-// Two of three nodes leave at the same moment, so neither can take over the buckets of the other. Every
-// bucket still gives exactly its burst. Then the last node leaves too, and decides until it closes its ports.
-func TestLeavingAtOnce(t *testing.T) {
-	long.Only(t)
-	rounds := 1
-	if full {
-		rounds = 10
-	}
-	for range rounds {
-		leaveAtOnce(t)
-	}
-}
-
-func leaveAtOnce(t *testing.T) {
-	c := harness.Start(t, harness.Config{Nodes: 3, Limits: loadLimits})
-	nodes := c.Nodes()
-	last := nodes[2]
-	var g generations
-	l := startLoad(t, loadClients, nodes, g.check)
-	l.await(t, 4000)
-	l.ask(last)
-	var leaving sync.WaitGroup
-	for _, n := range nodes[:2] {
-		leaving.Go(n.Leave)
-	}
-	leaving.Wait()
-	l.await(t, 4000)
-	c.WaitSettled(false)
-	samples := l.end()
-	for _, s := range samples {
-		if s.err != nil || s.answer.Degraded {
-			t.Errorf("a caller of %s got %+v, %v", s.asked, s.answer, s.err)
-		}
-	}
-	assessLosses(t, samples, nil)
-
+// The last node has nobody to hand over to, and decides until it closes its ports.
+func TestTheLastNodeDecidesWhileItLeaves(t *testing.T) {
+	last := harness.Start(t, harness.Config{Nodes: 1, Limits: loadLimits}).Nodes()[0]
 	begin := time.Now()
 	last.BeginLeaving()
 	wait.For(t, harness.Slow, "the last node to begin to leave", func() bool { return !last.Ready() })

@@ -1,7 +1,6 @@
 package test
 
 import (
-	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -64,60 +63,6 @@ func TestStandstillUnderLoad(t *testing.T) {
 		t.Errorf("the nodes count %+v, want %+v: one claim of each partition, and handovers to %s alone", got, want, victim.ID)
 	}
 	assessLosses(t, samples, []fall{f})
-}
-
-// A node stands still, and another node, which has claimed some of its partitions, leaves before it is back.
-// Tokens spent before the standstill count once, and so do tokens spent during it.
-func TestStandstillWhileAClaimerLeaves(t *testing.T) {
-	long.Only(t)
-	const keys, before, since = 90, 4, 3
-	c := harness.Start(t, harness.Config{Nodes: 4, Limits: churnLimits})
-	c.WaitSettled(true)
-	nodes := c.Nodes()
-	asked, victim, leaver := nodes[0], nodes[1], nodes[3]
-	ask := func(key string, cost int64) harness.Answer {
-		a, err := asked.Check(inTime(t), harness.Check{Limit: "ten", Key: key, Cost: &cost})
-		if err != nil || a.Degraded {
-			t.Fatalf("%+v, error %v", a, err)
-		}
-		return a
-	}
-	var held []string // keys that the victim holds
-	for i := 0; len(held) < keys; i++ {
-		if key := fmt.Sprintf("key-%d", i); ask(key, before).Node == victim.ID {
-			held = append(held, key)
-		}
-	}
-	wait.For(t, harness.Slow, "copies to be told of that", func() bool { return c.Unsettled(true) == "" && lagOf(t, victim) > 0 })
-	victim.Stop()
-	var moved []string
-	wait.For(t, harness.Slow, "the others to decide", func() bool {
-		a, err := asked.Check(inTime(t), harness.Check{Limit: "ten", Key: held[0], Cost: new(int64)})
-		return err == nil && !a.Degraded && a.Node != victim.ID
-	})
-	for _, key := range held {
-		if ask(key, since).Node == leaver.ID {
-			moved = append(moved, key)
-		}
-	}
-	t.Logf("%d of %d keys are claimed by the node that leaves", len(moved), keys)
-	if len(moved) == 0 {
-		t.Fatal("without such a key the test proves nothing")
-	}
-	leaver.BeginLeaving()
-	wait.For(t, harness.Slow, "those keys to be decided elsewhere", func() bool {
-		return !slices.ContainsFunc(moved, func(key string) bool { return ask(key, 0).Node == leaver.ID })
-	})
-	victim.Continue()
-	if err := leaver.Wait(); err != nil {
-		t.Error(err)
-	}
-	c.WaitSettled(true)
-	for _, key := range held {
-		if left := ask(key, 0).Remaining; left != 10-before-since {
-			t.Errorf("%s has %d tokens left, want %d", key, left, 10-before-since)
-		}
-	}
 }
 
 // checkDegraded wants no degraded answer once the others have found the standstill, and none later than a

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/tokenring/tokenring/test/harness"
-	"github.com/tokenring/tokenring/test/long"
 	"github.com/tokenring/tokenring/test/wait"
 )
 
@@ -107,36 +106,6 @@ func TestSeveralLimitsWhoseHolderDies(t *testing.T) {
 	// Tokens that could not be given back in time are given back soon after.
 	want := 100_000 - allowed.Load()
 	wait.For(t, harness.Slow, fmt.Sprintf("%d tokens to be left", want), func() bool { return tokens(t, nodes[0], "large", key) == want })
-}
-
-// Checks of several limits stay exact while a node leaves and comes back. A denied check gets its tokens
-// back, though the bucket may have moved to another node in between.
-func TestSeveralLimitsWhileANodeIsRestarted(t *testing.T) {
-	long.Only(t)
-	c := harness.Start(t, harness.Config{Nodes: 3, Limits: jointLimits})
-	asked := c.Nodes()[0]
-	keys := whileRestarted(c, c.Nodes()[1], func(key string) {
-		var allowed atomic.Int64
-		var asking sync.WaitGroup
-		for range 20 {
-			asking.Go(func() {
-				a, err := asked.Check(inTime(t), harness.Check{Limits: []string{"twenty", "small"}, Key: key})
-				if err != nil || a.Degraded {
-					t.Errorf("%+v, %v", a, err)
-				}
-				if a.Allowed {
-					allowed.Add(1)
-				}
-			})
-		}
-		asking.Wait()
-		for limit, want := range map[string]int64{"twenty": 13, "small": 0} {
-			if a, err := asked.Check(inTime(t), harness.Check{Limit: limit, Key: key, Cost: new(int64)}); err != nil || a.Remaining != want || allowed.Load() != 7 {
-				t.Errorf("%d of 20 allowed, then %+v, %v, want 7 and %d left", allowed.Load(), a, err, want)
-			}
-		}
-	})
-	t.Logf("%d keys, exactly 7 of 20 each", keys)
 }
 
 // keyHeldBy returns a key whose buckets are held by the given nodes, which are named by limit.

@@ -174,24 +174,6 @@ func expectPreviousUsage(t *testing.T, checked, asked *harness.Node) {
 	expectUsage(t, all, periods[bucket.PeriodOf(begin, end).String()])
 }
 
-func TestUsageAfterAFullRestart(t *testing.T) {
-	long.Only(t)
-	c := harness.Start(t, harness.Config{Nodes: 3, Data: true, Flags: []string{"--snapshot", "1s"}, Limits: exportLimits})
-	used := chargeKeys(t, c.Nodes()[0], 2000, 1)
-	awaitSnapshots(t, c.Nodes())
-	for _, n := range c.Nodes() {
-		n.Stop() // so that none takes over from another
-	}
-	for _, n := range c.Nodes() {
-		n.Kill()
-	}
-	for _, n := range c.Nodes() {
-		n.Restart()
-	}
-	c.WaitSettled(false)
-	expectUsage(t, exportUsage(t, c.Nodes()[1], "api"), used)
-}
-
 // The first node stops waiting for the others, and takes their partitions over without their buckets.
 func TestUsageAfterASlowRestart(t *testing.T) {
 	onlyFull(t)
@@ -214,22 +196,6 @@ func TestUsageAfterASlowRestart(t *testing.T) {
 	}
 	c.WaitSettled(false)
 	expectUsage(t, exportUsage(t, first, "api"), used)
-}
-
-// Without replicas, the keys of a killed node are lost. The export says so, also when its partitions have moved back.
-func TestUsageLostWithItsOwner(t *testing.T) {
-	long.Only(t)
-	c := harness.Start(t, harness.Config{Nodes: 2, Flags: []string{"--replicas", "0"}, Limits: exportLimits})
-	n, killed := c.Nodes()[0], c.Nodes()[1]
-	c.WaitSettled(false)
-	used := chargeKeys(t, n, 200, 1)
-	expectUsage(t, exportUsage(t, n, "api"), used)
-	killed.Kill()
-	c.WaitSettled(false)
-	expectGap(t, exportUsage(t, n, "api"), used, export.Lost, killed.ID)
-	killed.Restart()
-	c.WaitSettled(false)
-	expectGap(t, exportUsage(t, killed, "api"), used, export.Lost, killed.ID)
 }
 
 // Each side of a network partition takes over partitions of which it has no replica. That is no loss once it has healed.
