@@ -3,7 +3,6 @@ package test
 import (
 	"context"
 	"slices"
-	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -17,9 +16,8 @@ import (
 
 // A killing is how a test kills nodes under load.
 type killing struct {
-	replicas int
-	down     time.Duration // until the node is started again
-	rounds   int
+	down   time.Duration // until the node is started again
+	rounds int
 	// programs are the programs of the three nodes, which are killed in this order. Without programs, all
 	// nodes run the program under test and are killed in random order.
 	programs []string
@@ -29,20 +27,19 @@ type killing struct {
 // and only decisions of the last milliseconds before the death are forgotten.
 func TestKillUnderLoad(t *testing.T) {
 	long.Only(t)
-	k := killing{replicas: 1, down: 2 * time.Second, rounds: 3}
+	k := killing{down: 2 * time.Second, rounds: 3}
 	speed.Within(t, "the failover (p99)", k.run(t), time.Second)
 }
 
 // Each killed node is started again at once, under its id.
 func TestKillAndRestartUnderLoad(t *testing.T) {
 	onlyFull(t) // in CI, the simulation has this scenario
-	killing{replicas: 1, rounds: 3}.run(t)
+	killing{rounds: 3}.run(t)
 }
 
 // run returns the p99 of the failover time.
 func (k killing) run(t *testing.T) time.Duration {
-	flags := []string{"--replicas", strconv.Itoa(k.replicas)}
-	c := harness.New(t, harness.Config{Nodes: 3, Flags: flags, Limits: loadLimits})
+	c := harness.New(t, harness.Config{Nodes: 3, Limits: loadLimits})
 	for i, n := range c.Nodes() {
 		if k.programs != nil {
 			n.Program = k.programs[i]

@@ -182,7 +182,7 @@ func TestKillWhileVersionsDiffer(t *testing.T) {
 	for _, commit := range released.Commits(t) {
 		t.Run(commit, func(t *testing.T) {
 			before := harness.Released(t, commit)
-			killing{replicas: 1, rounds: 2, programs: []string{before, "", before}}.run(t)
+			killing{rounds: 2, programs: []string{before, "", before}}.run(t)
 		})
 	}
 }

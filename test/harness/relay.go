@@ -88,17 +88,6 @@ func (r *Relay) Repeat(from string, n *peerv1.Note) bool {
 	return l != nil && l.deliver(n, true) == nil
 }
 
-// Cut ends the connection on which the node with this id sends notes, and reports whether there was one.
-func (r *Relay) Cut(from string) bool {
-	r.mu.Lock()
-	l := r.tellings[from]
-	r.mu.Unlock()
-	if l != nil {
-		l.end()
-	}
-	return l != nil
-}
-
 func (r *Relay) close() {
 	r.mu.Lock()
 	r.closed = true

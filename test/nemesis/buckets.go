@@ -42,15 +42,6 @@ func decided(answers []Answer) []Answer {
 	return slices.DeleteFunc(slices.Clone(answers), func(a Answer) bool { return a.Err != nil || !a.Allowed || a.Degraded })
 }
 
-// Beyond returns how many tokens a bucket gave beyond its limit in the worst window of time, 0 if it always
-// obeyed. The answers are those about one bucket, sorted by End.
-func Beyond(answers []Answer) (most int) {
-	for w := range windows(decided(answers)) {
-		most = max(most, w.beyond)
-	}
-	return most
-}
-
 // tooMuch looks for the window in which a bucket gave most beyond its limit, and for the window in which
 // faults explain least of that. The answers are those about one bucket, sorted by End.
 func (j *judge) tooMuch(answers []Answer) {
@@ -152,12 +143,10 @@ func (j *judge) latest(a Answer) time.Duration {
 	return end
 }
 
-// Spare returns how many tokens a bucket had left, at the least, beyond the cost of a check that it denied.
-// Below 0, the denial was right, and the value says no more than that. The answers are those about this
-// bucket, sorted by End, and no fault happened.
-func Spare(answers []Answer, denied Answer) float64 { return new(judge).spare(answers, denied) }
-
-// spare is Spare among faults. It looks for the window up to the denial in which the tokens that may have
+// spare returns how many tokens a bucket had left, at the least, beyond the cost of a check that it denied. Below 0, the
+// denial was right. The answers are those about this bucket, sorted by End.
+//
+// It looks for the window up to the denial in which the tokens that may have
 // been taken leave least in the bucket.
 func (j *judge) spare(answers []Answer, denied Answer) float64 {
 	limit, taken := denied.Limit, 0
