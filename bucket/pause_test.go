@@ -225,3 +225,31 @@ func TestPauseKeepsItsLengthAfterALockFromAFasterClock(t *testing.T) {
 		}
 	})
 }
+
+// An unlock tells a queue from a mere pause by one token, which may be worth less time than an operation takes.
+func TestQueueShowsBehindAPauseOnASlowMachine(t *testing.T) {
+	const token = 100 * time.Microsecond
+	l, err := bucket.NewLimit(1, token, 10)
+	if err == nil {
+		l, err = l.WithOptions(bucket.Options{MaxWait: time.Hour})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		s := bucket.New(bucket.Config{Clock: bucket.NewClock(func() time.Time {
+			time.Sleep(10 * token)
+			return time.Now()
+		})})
+		if o := s.Take(&bucket.Take{Key: "k", Limit: l, Pause: time.Minute}); o.LockedFor != time.Minute {
+			t.Errorf("a pause of a minute lasts %v", o.LockedFor)
+		}
+		for reservations := range time.Duration(3) {
+			o := s.Take(&bucket.Take{Key: "k", Limit: l})
+			if got, want := o.ResetAfter-o.LockedFor, l.FillTime()+(reservations-1)*token; got != want {
+				t.Errorf("with %d reservations, the bucket is full %v after the pause, want %v", reservations, got, want)
+			}
+			s.Take(&bucket.Take{Key: "k", Limit: l, Cost: 1, MaxWait: time.Hour})
+		}
+	})
+}

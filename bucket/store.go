@@ -133,7 +133,7 @@ type keyCounter = atomic.Int64
 
 // now reads the store's monotonic clock.
 func (s *Store) now() calendar.Moment {
-	return calendar.Moment{Mono: int64(time.Since(s.start)), Clock: s.clock}
+	return calendar.Moment{Mono: int64(time.Since(s.start)), Clock: s.clock, Start: &s.start}
 }
 
 // Clock returns the wall clock that the store uses for quotas and lockouts.

@@ -181,6 +181,9 @@ func (b *Cell) applyLocking(req Request, now calendar.Moment) (Response, Change)
 // exception is a reservation that starts after a pause.
 func (k Lock) respond(l Limit, req *Request, now calendar.Moment, d *Decision) {
 	left := k.remaining(l, now)
+	if k.paces(l) {
+		left = max(req.pauseLeft, 0) // as for the level, or the time between two readings of the clock would look like a queue
+	}
 	if left == 0 {
 		if !d.Allowed && req.DryCost > 0 && !k.Paused { // the real check would begin a lock
 			d.RetryAfter = notBefore(d.RetryAfter, l.Options().Lockout)

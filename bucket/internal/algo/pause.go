@@ -25,7 +25,7 @@ func (k Lock) pausedBy(req *Request, l Limit, now calendar.Moment) Lock {
 	// A late pause is dated by its request, so that it loses a merge against a later unlock or pause. If k is from a clock
 	// that was ahead, the pause is dated after k, and still has its whole length.
 	at := max(req.owedSince(now), k.At+1)
-	return Lock{At: at, Until: max(at, now.Clock.UnixNano()) + int64(length), Paused: true}
+	return Lock{At: at, Until: max(at, now.UnixNano()) + int64(length), Paused: true}
 }
 
 // paces reports whether the lock is a pause of a rate that refills.
@@ -43,6 +43,6 @@ func (k Lock) aftermath(l Limit) time.Duration {
 func (req *Request) followPause(k Lock, now calendar.Moment) {
 	if k.Paused {
 		req.followsPause = true
-		req.pauseLeft = time.Duration(k.Until - max(now.Clock.UnixNano(), k.At))
+		req.pauseLeft = time.Duration(k.Until - max(now.UnixNano(), k.At))
 	}
 }

@@ -145,4 +145,11 @@ func (c *Clock) InAt(p Period, now int64) int64 {
 type Moment struct {
 	Mono  int64 // nanoseconds since the store was made; never goes back
 	Clock *Clock
+	Start *time.Time // when the store was made
+}
+
+// UnixNano returns what Clock showed at the time Mono. The process may have been interrupted since then.
+func (m Moment) UnixNano() int64 {
+	wall := m.Clock.UnixNano()
+	return wall - (int64(time.Since(*m.Start)) - m.Mono)
 }
