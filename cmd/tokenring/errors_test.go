@@ -42,6 +42,7 @@ func TestBadCommandLines(t *testing.T) {
 		{[]string{"cluster", "x"}, 1, `unexpected argument "x": expected only flags`},
 		{[]string{"cluster", "--nodes", "0"}, 1, "--nodes: 0 is out of range: expected 1 to 100"},
 		{[]string{"nonsense"}, 1, `unknown command "nonsense" for "tokenring": see tokenring --help`},
+		{[]string{"keys"}, 1, `unknown command "keys" for "tokenring": did you mean key?`},
 		{[]string{"membrs", "--admin", "x"}, 1, `unknown command "membrs" for "tokenring": did you mean members?`},
 		{[]string{""}, 1, `unknown command "" for "tokenring": see tokenring --help`},
 		{[]string{"completion", "powershel"}, 1, `unknown command "powershel" for "tokenring completion": did you mean powershell?`},

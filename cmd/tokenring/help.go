@@ -161,7 +161,7 @@ func knownCommand(c *cobra.Command, args []string) error {
 
 // suggest returns which command or flag was probably meant by a word, or how to list all.
 func suggest(among *cobra.Command, path, dashes, typed string) string {
-	if near := among.SuggestionsFor(typed); len(near) > 0 && typed != "" {
+	if near := slices.Compact(among.SuggestionsFor(typed)); len(near) > 0 && typed != "" {
 		return "did you mean " + dashes + strings.Join(near, " or "+dashes) + "?"
 	}
 	return "see " + path + " --help"
