@@ -175,13 +175,14 @@ func TestCeilingSparesAKeyWhoseTokensWereRestored(t *testing.T) {
 		"through this node": func(c *trio, restore Check) { c.check(restore) },
 		"as the owner reports": func(c *trio, restore Check) {
 			c.atOwner(restore)
+			time.Sleep(time.Millisecond)
 			c.check(Check{Limit: restore.Limit, Key: "k"})
 		},
-		"as the replica reports": func(c *trio, restore Check) {
+		"unseen": func(c *trio, restore Check) {
 			c.atOwner(restore)
 			time.Sleep(time.Second)
 		},
-		"as the replica reports in the next stall": func(c *trio, restore Check) {
+		"unseen, before the next stall": func(c *trio, restore Check) {
 			c.atOwner(restore)
 			time.Sleep(time.Second)
 			c.peers.set("b", silent)
@@ -253,4 +254,73 @@ func TestTakeAboveTheCeilingIsCancelled(t *testing.T) {
 		c.settle()
 		c.wantUsed("k", 0, "open")
 	})
+}
+
+func TestSmallerPlanIsNotDeniedForTheCountOfALargerOne(t *testing.T) {
+	withTrio(t, "c", true, func(c *trio) {
+		c.watchedAndFull("planned")
+		c.allowedIn(time.Second, 5*time.Millisecond, Check{Limit: "planned", Key: "k", Cost: 1, Plan: "pro"})
+		time.Sleep(time.Second)
+		c.want(true, Check{Limit: "planned", Key: "k", Cost: 1, Plan: "small"})
+	})
+}
+
+// Otherwise the bucket would stay full, and each further take would pass too.
+func TestTakeAfterAnOutdatedCountIsNotDropped(t *testing.T) {
+	withTrio(t, "c", true, func(c *trio) {
+		check := c.watchedAndFull("rate")
+		check.Cost = 5
+		c.want(true, check)
+		time.Sleep(time.Second)
+		c.resume(c.appliesLate)
+		c.want(true, check)
+		c.resume(c.nodes["b"].Take)
+		c.wantUsed("k", 5, "rate")
+	})
+}
+
+func TestFloodInBatchesKeepsItsCount(t *testing.T) {
+	withTrio(t, "c", true, func(c *trio) {
+		check := c.atCeiling("rate")
+		for range 4 {
+			c.resume(c.nodes["b"].Take)
+			time.Sleep(2 * time.Second)
+			c.check(check)
+			c.atOwner(Check{Limit: "rate", Key: "k"}) // replicates
+			c.peers.set("b", silent)
+			c.want(false, check)
+		}
+	})
+}
+
+// The node sees no refund, but the owner reports more tokens than it expects.
+func TestRefundsThroughAnotherNodeEndTheCeilingOfAFlood(t *testing.T) {
+	for _, limit := range []string{"rate", "quota", "window"} {
+		withTrio(t, "c", true, func(c *trio) {
+			check := c.atCeiling(limit)
+			check.Cost = 2
+			c.atOwner(check)
+			c.resume(c.nodes["b"].Take)
+			for range 3 {
+				c.check(check)
+				c.atOwner(Check{Limit: limit, Key: "k", Cost: -2})
+			}
+			c.peers.set("b", silent)
+			c.peers.set("c", silent)
+			c.want(true, Check{Limit: limit, Key: "k", Cost: 1})
+		})
+	}
+}
+
+func TestResetOnTheReplicaEndsTheCeilingOfAFlood(t *testing.T) {
+	for _, limit := range []string{"rate", "quota", "window"} {
+		withTrio(t, "c", true, func(c *trio) {
+			check := c.atCeiling(limit)
+			c.exhaust(limit, "k")
+			c.want(false, check)
+			c.atOwner(Check{Limit: limit, Key: "k", Cost: bucket.Reset})
+			time.Sleep(timeout)
+			c.want(true, check)
+		})
+	}
 }

@@ -521,10 +521,10 @@ func (n *Node) learnFromDecision(b *batch, g *group, i int, path path, took time
 	at := g.positions[i]
 	a := &b.answers[at]
 	// This node's own denials are cached too, since the partition may move to another node. Checks that it has allowed
-	// itself skip the cache, to keep the most common case fast.
-	isFastPath := path == pathLocal && a.Allowed && !t.Op().Restores()
+	// itself skip the cache, unless there has just been a failure, to keep the most common case fast.
+	isFastPath := path == pathLocal && a.Allowed && !t.Op().Restores() && !n.recentDenials.IsCounting(g.begin)
 	if !isFastPath {
-		n.recentDenials.Add(t, o, g.begin.Add(took))
+		n.recentDenials.Add(t, o, g.begin, took)
 	}
 	n.demand.Learn(t, o, g.begin)
 	if mayCauseEvent := o.LockBegan || o.Period != 0; mayCauseEvent && !o.Withheld {

@@ -41,8 +41,8 @@ func (n *Node) sendFirstAttempt(ctx context.Context, b *batch, g *group) {
 	}
 	g.batch = b
 	g.timeout = n.ownerTimeout(b, g)
-	mayBeLate := n.pathTo(g.to) != pathLocal && (n.isSlow(g.to) || n.recentDenials.IsCounting(g.begin))
-	if mayBeLate {
+	isSlow := n.pathTo(g.to) == pathForwarded && n.isSlow(g.to)
+	if isSlow || n.recentDenials.IsCounting(g.begin) {
 		n.markExpectedDenials(g)
 	}
 	n.send(ctx, g.timeout, g)
@@ -65,10 +65,12 @@ func (n *Node) ownerTimeout(b *batch, g *group) time.Duration {
 }
 
 // markExpectedDenials sets DropIfLate on the takes that this node will deny if their owner is late. They must not use up
-// the tokens that refill in the meantime.
+// the tokens that refill in the meantime. It first clears outdated counts, so that the verdict agrees with the mark.
 func (n *Node) markExpectedDenials(g *group) {
+	ownerWorkedUntil := n.workedUntil(g.to, g.begin)
 	for i := range g.takes {
 		t := &g.takes[i]
+		n.recentDenials.ForgetOutdated(t, ownerWorkedUntil)
 		if !t.DropIfLate && t.Op() == bucket.OpTake {
 			t.DropIfLate = n.recentDenials.WillDeny(t)
 		}

@@ -76,6 +76,20 @@ func (n *Node) isSlow(incarnation uint64) bool {
 	return p != nil && p.slow.Load()
 }
 
+// workedUntil returns up to which time the owner with this incarnation can be taken to have worked, or zero for an unknown one.
+func (n *Node) workedUntil(incarnation uint64, now time.Time) time.Time {
+	if p := n.peers.Load().byIncarnation[incarnation]; p != nil {
+		return p.breaker.WorkedUntil(now)
+	}
+	if incarnation != n.config.Boot {
+		return time.Time{}
+	}
+	if redis, ok := n.config.Store.(*guardedStore); ok {
+		return redis.breaker.WorkedUntil(now)
+	}
+	return now
+}
+
 // probe returns a health check request that changes nothing. It peeks at a bucket that cannot exist, since no limit can
 // have this name.
 func probe() []bucket.Take {

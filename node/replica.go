@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"math"
 	"slices"
 	"sync"
 	"time"
@@ -348,26 +347,13 @@ func (n *Node) deniedByReplica(g *group, i int) (cost int64) {
 	}
 	q := &g.query.requests[i]
 	if q.verdict.Err == nil {
-		n.recentDenials.AddFromReplica(&q.dryRun, &q.verdict, g.query.queriedAt, n.ownerDownFor(g, i))
+		n.recentDenials.AddFromReplica(&q.dryRun, &q.verdict, g.query.queriedAt)
 		n.metrics.countVerdict(q.verdict.Allowed)
 	}
 	if !q.isDenied() {
 		return 0
 	}
 	return q.dryRun.DryCost
-}
-
-// ownerDownFor returns how long the owner of take i of a group has failed to respond. That is 0 if the take was still sent, and
-// the longest duration if it is unknown.
-func (n *Node) ownerDownFor(g *group, i int) time.Duration {
-	p, err := n.peers.Load().byIncarnation[g.to], g.outs[i].Err
-	switch {
-	case errors.Is(err, ErrLate):
-		return 0
-	case p != nil && p.breaker.IsOpen():
-		return p.breaker.FailingFor()
-	}
-	return math.MaxInt64
 }
 
 // serveDryRuns answers, from this node's copies of the buckets, the dry runs that are sent when an owner is slow. Copies

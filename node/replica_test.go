@@ -33,7 +33,7 @@ limits:
   - {name: fast-quota, quota: 5/1s}
   - {name: slow-rate, rate: 2/m, burst: 5}
   - {name: minute, quota: 5/1m, keep_usage: 1h}
-  - {name: planned, rate: 1/h, burst: 5, plans: {pro: {rate: 10/h, burst: 50}}}
+  - {name: planned, rate: 1/h, burst: 5, plans: {pro: {rate: 10/h, burst: 50}, small: {rate: 1/s, burst: 1}}}
   - {name: slots, concurrent: 1, hold: 1h}
   - {name: large, quota: 100000/month}
   - {name: notified, quota: 100000/month, notify_at: [80]}

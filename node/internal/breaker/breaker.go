@@ -26,13 +26,16 @@ func New(after time.Duration) *Breaker { return &Breaker{start: time.Now(), afte
 // IsOpen reports whether calls should fail at once.
 func (b *Breaker) IsOpen() bool { return b.open.Load() }
 
-// FailingFor returns for how long all calls have failed, or 0.
-func (b *Breaker) FailingFor() time.Duration {
+// WorkedUntil returns the time of the first failure after the last success, or now. A failure that no further call has
+// confirmed in time to open the breaker counts as over, since nothing probes a closed breaker.
+func (b *Breaker) WorkedUntil(now time.Time) time.Time {
 	since := b.since.Load()
-	if since == 0 {
-		return 0
+	failedAt := b.start.Add(time.Duration(since - 1))
+	isOver := !b.IsOpen() && now.Sub(failedAt) > 2*b.after
+	if since == 0 || isOver {
+		return now
 	}
-	return time.Since(b.start) - time.Duration(since)
+	return failedAt
 }
 
 // ErrUnknownHealth is the result of a call that counts neither as a success nor as a failure.

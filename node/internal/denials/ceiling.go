@@ -11,68 +11,34 @@ import (
 // nothing, so a flood would fail open from then on. A node therefore counts what its failure policy allows for a key that
 // has been denied, and stops at the ceiling: what the limit could have allowed, had the bucket been full and this node its only
 // user. An exact bucket would deny beyond that too (invariant I7), so a client within its limit never reaches it.
-//
-// Refunds and resets can go through any node, so only the bucket knows them all. The count therefore falls to the usage that
-// the bucket reports, once the owner has caught up. The count of a flood does not fall, or the flood would get each token
-// twice: from the owner, and again in the owner's next stall.
+// restored.go clears the count after the refunds and resets that an owner has confirmed.
 
-const (
-	// watchedFor is how long the ceiling applies to a key after its last denial, or the last check that a failure policy has allowed.
-	watchedFor = 10 * time.Second
-	// calmAfter is the shortest time between the checks of a client that does not flood. It exceeds the default timeout, for
-	// which each check of a flood may wait.
-	calmAfter = 250 * time.Millisecond
-)
+// watchedFor is how long the ceiling applies to a key after its last denial, or the last check that a failure policy has allowed.
+const watchedFor = 10 * time.Second
 
 // A meter counts the tokens of one bucket that failure policies have allowed. Its times count from Recent.start.
 type meter struct {
 	used      float64 // tokens, as of countedAt; they refill at the limit's average rate
 	countedAt time.Duration
 	activeAt  time.Duration // of the key's last denial, or of a later operation that a failure policy has allowed
-
-	denials          int           // since the key's checks last paused for calmAfter
-	deniedAt, seenAt time.Duration // of its last denial, and of its last check
+	denials   int           // since the last known refund or reset, up to FloodAfter
+	last      reading
 }
 
 func (m *meter) isWatched(now time.Duration) bool { return now-m.activeAt < watchedFor }
-
-// isFlooded reports whether the key's client ignores its denials.
-func (m *meter) isFlooded() bool { return m.denials >= FloodAfter }
-
-// recordCheck ends a flood that has paused, or that is no longer denied.
-func (m *meter) recordCheck(now time.Duration) {
-	if now-m.seenAt >= calmAfter || now-m.deniedAt >= watchedFor {
-		m.denials = 0
-	}
-	m.seenAt = max(m.seenAt, now)
-}
 
 // recordDenial keeps the meter running, or starts it anew.
 func (m *meter) recordDenial(now time.Duration) {
 	if !m.isWatched(now) {
 		*m = meter{}
 	}
-	m.recordCheck(now)
 	m.denials = min(m.denials+1, FloodAfter)
-	m.deniedAt = max(m.deniedAt, now)
 	m.activeAt = max(m.activeAt, now)
 }
 
-// usedAt returns the tokens that the limit has yet to refill.
+// usedAt returns the tokens that the limit has yet to refill. A larger plan may have left more than this limit can have.
 func (m *meter) usedAt(l bucket.Limit, now time.Duration) float64 {
-	return max(m.used-refill(l, max(now-m.countedAt, 0)), 0)
-}
-
-// add counts a take, or a refund if the cost is negative.
-func (m *meter) add(l bucket.Limit, cost int64, now time.Duration) {
-	m.used = max(m.usedAt(l, now)+float64(cost), 0)
-	m.countedAt = max(m.countedAt, now)
-}
-
-// lowerTo makes room for the tokens that the bucket has reported. It does not renew the margin.
-func (m *meter) lowerTo(l bucket.Limit, o *bucket.Outcome, now time.Duration) {
-	m.add(l, 0, now)
-	m.used = min(m.used, float64(o.Burst-o.Remaining)+margin(l))
+	return max(min(m.used, ceiling(l))-refill(l, now-m.countedAt), 0)
 }
 
 // refill returns how many tokens a limit refills on average in some time.
@@ -108,30 +74,6 @@ func (e *denial) isAboveCeiling(t *bucket.Take, now time.Duration) bool {
 	return e.isMetered(t.Limit, now) && takesAtOnce(t) && e.usedAt(t.Limit, now)+float64(t.Wanted()) > ceiling(t.Limit)
 }
 
-// followOwner lowers the count after an operation that the owner has allowed.
-func (e *denial) followOwner(t *bucket.Take, o *bucket.Outcome, now time.Duration) {
-	if !e.isMetered(t.Limit, now) {
-		return
-	}
-	if t.Op() == bucket.OpRefund {
-		e.add(t.Limit, t.Cost, now)
-	}
-	e.recordCheck(now)
-	if t.Op().Restores() || !e.isFlooded() {
-		e.lowerTo(t.Limit, o, now)
-	}
-}
-
-// followReplica lowers the count after a dry run that the replica has allowed. The replica knows no more than the owner did, so
-// that must have worked since the key was last active.
-func (e *denial) followReplica(t *bucket.Take, o *bucket.Outcome, now, ownerDownFor time.Duration) {
-	e.recordCheck(now)
-	ownerHasCaughtUp := now-e.activeAt-calmAfter >= ownerDownFor
-	if e.isMetered(t.Limit, now) && ownerHasCaughtUp && !e.isFlooded() {
-		e.lowerTo(t.Limit, o, now)
-	}
-}
-
 // CountAllowed records a take that a failure policy has allowed, or a refund that it has accepted.
 func (d *Recent) CountAllowed(t *bucket.Take) {
 	movesTokens := (takesAtOnce(t) && t.DryCost == 0) || t.Op() == bucket.OpRefund
@@ -142,9 +84,8 @@ func (d *Recent) CountAllowed(t *bucket.Take) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if e, now := s.find(hash), time.Since(d.start); e.isMetered(t.Limit, now) {
-		e.add(t.Limit, t.Cost, now)
-		e.recordCheck(now)
-		e.activeAt = now
+		e.used = max(e.usedAt(t.Limit, now)+float64(t.Cost), 0)
+		e.countedAt, e.activeAt = now, now
 		d.metersEnd.postpone(now + watchedFor)
 	}
 }

@@ -128,8 +128,9 @@ func (d *Recent) watch(e *denial, now time.Duration) {
 }
 
 // Add learns from a decision: it remembers a denial, and forgets one that an allowed operation disproves.
-func (d *Recent) Add(t *bucket.Take, o *bucket.Outcome, at time.Time) {
-	now := at.Sub(d.start)
+// took is the time from sending the operation to its response.
+func (d *Recent) Add(t *bucket.Take, o *bucket.Outcome, sent time.Time, took time.Duration) {
+	now := sent.Sub(d.start) + took
 	if o.Allowed && d.denialsEnd.hasPassed(now) && d.metersEnd.hasPassed(now) {
 		return
 	}
@@ -137,11 +138,12 @@ func (d *Recent) Add(t *bucket.Take, o *bucket.Outcome, at time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	op, e := t.Op(), s.find(hash)
-	if o.Allowed && e != nil {
-		e.followOwner(t, o, now)
-		if e.isDisprovedBy(t, o) {
-			e.end()
-		}
+	r := readingOf(t, o, now-took, now)
+	if o.Allowed && e.isMetered(t.Limit, now) {
+		e.followOwner(t, r)
+	}
+	if o.Allowed && e != nil && e.isDisprovedBy(t, o) {
+		e.end()
 	}
 	if o.Allowed || !t.Asks() {
 		return
@@ -169,16 +171,16 @@ func (d *Recent) Add(t *bucket.Take, o *bucket.Outcome, at time.Time) {
 		*e = next
 	}
 	d.extend(e, now)
+	e.remember(t.Limit, r)
 }
 
 // confirmedFor is how long the denial of a replica spares it further questions. Changes reach a replica about that often.
 const confirmedFor = 20 * time.Millisecond
 
 // AddFromReplica learns from the verdict of a replica. A replica lags, so it disproves only a denial that it has confirmed before.
-// ownerDownFor is how long the owner has failed to respond, or 0 if it still got this check.
-func (d *Recent) AddFromReplica(t *bucket.Take, o *bucket.Outcome, at time.Time, ownerDownFor time.Duration) {
+func (d *Recent) AddFromReplica(t *bucket.Take, o *bucket.Outcome, at time.Time) {
 	if !o.Allowed {
-		d.Add(t, o, at)
+		d.Add(t, o, at, 0)
 	}
 	s, hash := d.set(t)
 	s.mu.Lock()
@@ -188,7 +190,9 @@ func (d *Recent) AddFromReplica(t *bucket.Take, o *bucket.Outcome, at time.Time,
 	case !o.Allowed:
 		e.confirmed = at.Sub(d.start)
 	default:
-		e.followReplica(t, o, at.Sub(d.start), ownerDownFor)
+		if now := time.Since(d.start); e.isMetered(t.Limit, now) {
+			e.followReplica(t.Limit, readingOf(t, o, at.Sub(d.start), now))
+		}
 		if e.confirmed != 0 && e.isDisprovedBy(t, o) {
 			e.end()
 		}

@@ -1,0 +1,99 @@
+package denials
+
+import (
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+)
+
+// Refunds and resets can go through any node, so the count of ceiling.go can be too high. But the bucket can be too full, since it
+// misses takes that have failed open. A node settles that doubt by how the client behaves:
+//
+//   - An ordinary client's count holds only until the owner works again.
+//   - A client that ignores its denials keeps its count, or it would get the same tokens in each stall of the owner. It is
+//     ordinary again once its bucket has more tokens than the refill explains.
+
+// A reading is the usage that a bucket has reported. Its times count from Recent.start.
+type reading struct {
+	usage, taken       float64 // tokens in all, and those of the operation that got the report
+	sentAt, receivedAt time.Duration
+	fullAt             time.Duration // at the earliest, without a refund
+}
+
+func readingOf(t *bucket.Take, o *bucket.Outcome, sentAt, receivedAt time.Duration) reading {
+	r := reading{usage: float64(o.Burst - o.Remaining), sentAt: sentAt, receivedAt: receivedAt, fullAt: sentAt + o.ResetAfter}
+	tookAtOnce := t.Op() == bucket.OpTake && o.Allowed && !o.Withheld && o.Wait == 0
+	if tookAtOnce {
+		r.taken = float64(t.Cost)
+	}
+	return r
+}
+
+// follows reports whether the bucket has given this reading after another. Concurrent checks return in any order.
+func (r reading) follows(earlier reading) bool { return r.sentAt >= earlier.receivedAt }
+
+// leastUsageAt returns how much of the usage must be left at a later time, unless tokens were refunded.
+func (r reading) leastUsageAt(l bucket.Limit, now time.Duration) float64 {
+	switch {
+	case now >= r.fullAt:
+		return 0
+	case l.IsQuota():
+		return r.usage
+	case l.IsWindow(): // its other hits may expire at any moment, except for the latest
+		return max(r.taken, 1)
+	}
+	return r.usage - 1 - refill(l, now-r.sentAt) // the usage is rounded up
+}
+
+// refundedSince returns how many tokens must have been refunded since an earlier reading. It is not above 0 if none were.
+func (r reading) refundedSince(earlier reading, l bucket.Limit) float64 {
+	if !r.follows(earlier) {
+		return 0
+	}
+	return earlier.leastUsageAt(l, r.receivedAt) + r.taken - r.usage
+}
+
+// isFlooded reports whether the key's client ignores its denials.
+func (m *meter) isFlooded() bool { return m.denials >= FloodAfter }
+
+// forget clears the count, and makes the client an ordinary one.
+func (m *meter) forget() { m.used, m.denials = 0, 0 }
+
+// remember keeps a reading for the comparison with later ones.
+func (m *meter) remember(l bucket.Limit, r reading) {
+	if !r.follows(m.last) {
+		return
+	}
+	addsHits := l.IsWindow() && r.taken > 0 && m.last.taken > 0 && r.receivedAt < m.last.fullAt
+	if addsHits { // they all count until the first of them expires
+		r.taken = min(r.taken+m.last.taken, r.usage)
+		r.fullAt = m.last.fullAt
+	}
+	m.last = r
+}
+
+// followOwner learns from an operation that the owner has allowed.
+func (m *meter) followOwner(t *bucket.Take, r reading) {
+	if t.Op().Restores() || r.refundedSince(m.last, t.Limit) > 0 {
+		m.forget()
+	}
+	m.remember(t.Limit, r)
+}
+
+// followReplica learns from a dry run that the replica has allowed.
+func (m *meter) followReplica(l bucket.Limit, r reading) {
+	if r.refundedSince(m.last, l) > m.last.taken+margin(l) { // the replica may lack the last takes
+		m.forget()
+		m.remember(l, r)
+	}
+}
+
+// ForgetOutdated clears the count of an ordinary client if the key's owner has worked since the last change of that count.
+func (d *Recent) ForgetOutdated(t *bucket.Take, ownerWorkedUntil time.Time) {
+	s, hash := d.set(t)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if e := s.find(hash); e != nil && !e.isFlooded() && e.countedAt < ownerWorkedUntil.Sub(d.start) {
+		e.used = 0
+	}
+}
