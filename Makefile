@@ -64,7 +64,7 @@ SYSTEM = ./test/compose ./test/nemesis ./test/dist $(shell go list ./test/... | 
 # "fresh". The system tests and the simulation with the race detector always run, since they explore other schedules each time.
 CACHED = $(if $(SEED),-count=1)
 SIMULATE = go run ./test/simulation/repeatable $(TEST_JSON) $(CACHED)
-# It runs targets side by side, and counts their tests if TEST_JSON is -json.
+# PARTS runs targets side by side, and counts their tests if TEST_JSON is -json.
 PARTS = go run ./test/internal/parts -jobs $(or $(JOBS),2)
 
 .PHONY: test-binary
@@ -78,7 +78,7 @@ test-deps: ## Installs Redis, gateways, Prometheus, Redis clients and web framew
 
 # With RACE=1, the short simulation is left out: make test-long begins with the same seeds.
 .PHONY: test
-test: ## Runs the tests without the long ones, and lists those that lack a program: two minutes
+test: ## Runs the tests without the long ones, and counts those that lack a program: two minutes
 	@TEST_JSON=-json $(PARTS) $(if $(RACE),test-race test-norace,test-unit test-simulation) test-system
 
 .PHONY: test-long

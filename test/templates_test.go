@@ -19,7 +19,7 @@ func TestBinaryLinksNoTemplates(t *testing.T) {
 		t.Fatal("the binary has no names of functions, so this test cannot tell what it links")
 	}
 	if bytes.Contains(binary, []byte("text/template.(*Template).execute")) { // html/template calls it too
-		t.Error("the binary executes text/template or html/template: look for a call of Cobra's Set*Template methods, " +
+		t.Error("the binary executes text/template or html/template: look for a call of Execute, also in a new dependency, of Cobra's Set*Template methods, " +
 			"or for a build without the flags of docs/deploy/flags.sh")
 	}
 }

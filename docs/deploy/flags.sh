@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Prints the flags of all builds. They are the same everywhere, so that tests run what ships, and builds share one cache.
+# Prints the build flags. Those of the compiler are the same everywhere, so that tests run what ships, and builds share one cache.
 #
 #	flags.sh                  for GOFLAGS
-#	flags.sh link [VERSION]   for -ldflags
+#	flags.sh link [VERSION]   for -ldflags, in the binaries that ship
 set -euo pipefail
 
 case ${1:-} in

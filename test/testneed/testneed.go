@@ -2,7 +2,7 @@
 // CI=true it fails, so that CI cannot pass without having run it.
 //
 // In both cases the message is one line, such as "missing: nginx". If TEST_MISSING names a file, each skip appends the
-// need, a tab and the test's name to it, so that make test can count them.
+// need, a tab and the test's package and name to it, so that make test can count them.
 package testneed
 
 import (
@@ -28,7 +28,8 @@ func Missing(tb testing.TB, format string, args ...any) {
 	}
 	if path := os.Getenv("TEST_MISSING"); path != "" {
 		name, _, _ := strings.Cut(tb.Name(), "/")
-		if err := appendTo(path, need+"\t"+name+"\n"); err != nil {
+		pkg := strings.TrimSuffix(filepath.Base(os.Args[0]), ".test")
+		if err := appendTo(path, need+"\t"+pkg+"."+name+"\n"); err != nil {
 			tb.Errorf("record the skip: %v", err)
 		}
 	}

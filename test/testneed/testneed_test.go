@@ -42,7 +42,7 @@ func TestMissing(t *testing.T) {
 			t.Errorf("CI=%s: %q, want %q", ci, got, want)
 		}
 	}
-	if got, err := os.ReadFile(list); string(got) != strings.Repeat("nginx, for 2 tests\tTestMissing\n", 2) {
+	if got, err := os.ReadFile(list); string(got) != strings.Repeat("nginx, for 2 tests\ttestneed.TestMissing\n", 2) {
 		t.Errorf("the list has %q, %v, want the two skips", got, err)
 	}
 }

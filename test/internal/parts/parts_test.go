@@ -19,13 +19,14 @@ Passes Fails Exits:
 build:
 	@go test -vet=off -json ./broken
 lacks:
-	@printf 'nginx\tTestA\nredis\tTestA\nredis\tTestB\nredis\tTestB\n' >>"$$TEST_MISSING"
+	@printf 'nginx\tsample.TestA\nredis\tsample.TestA\nredis\tsample.TestPassesInPart\nredis\tsample.TestPassesInPart\n' >>"$$TEST_MISSING"
 `)},
 	"broken/a_test.go": {Data: []byte("package broken\nvar _ = absent\n")},
 	"a_test.go": {Data: []byte(`package sample
 import ("os"; "testing")
 func TestPasses(t *testing.T) { t.Run("sub", func(t *testing.T) { t.Log("noise") }) }
 func TestPassesLater(t *testing.T) { t.Skip("noise") }
+func TestPassesInPart(t *testing.T) { t.Run("sub", func(t *testing.T) { t.Skip() }) }
 func TestFails(t *testing.T) { TestPasses(t); t.Run("bad", func(t *testing.T) { t.Error("a wrong count") }) }
 func TestExits(t *testing.T) { t.Log("its last line"); os.Exit(1) }
 `)},
@@ -43,9 +44,9 @@ func TestSummary(t *testing.T) {
 		passes         bool
 	}{
 		{"Passes lacks", "2  redis\n    1  nginx\n|\n1 passed, 0 failed, 2 skipped\n", true},
-		{"Fails Passes", "a wrong count|Failed: sample TestFails\n1 passed, 1 failed, 0 skipped\n", false},
+		{"Fails Passes", "a wrong count|Failed: sample TestFails\n2 passed, 1 failed, 0 skipped\n", false},
 		{"Exits", "its last line|0 passed, 1 failed|make Exits", false},
-		{"build Passes", "undefined: absent|Failed: sample/broken|1 passed, 1 failed|make build", false},
+		{"build Passes", "undefined: absent|Failed: sample/broken|2 passed, 1 failed|make build", false},
 	} {
 		var out strings.Builder
 		err := run(1, strings.Fields(c.targets), &out)

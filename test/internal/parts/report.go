@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -23,7 +24,7 @@ var verboseOnly = regexp.MustCompile(`^(PASS\n|=== (RUN|PAUSE|CONT|NAME) )`)
 type report struct {
 	mu     sync.Mutex // guards all fields while targets run
 	w      io.Writer
-	passed int
+	passed []string // named as in package testneed
 	failed []event
 }
 
@@ -62,7 +63,7 @@ func (r *report) add(e event, held []event) []event {
 		return append(held, e)
 	case e.Action == "pass" || e.Action == "skip":
 		if e.Action == "pass" && isTopLevel {
-			r.passed++
+			r.passed = append(r.passed, path.Base(e.Package)+"."+e.Test)
 		}
 		return slices.DeleteFunc(held, func(line event) bool { return line.Test == e.Test })
 	}
@@ -81,13 +82,13 @@ func (r *report) addFailure(e event) {
 func (r *report) summarize(missing string) {
 	skipped, byNeed := map[string]bool{}, map[string]int{}
 	for _, line := range slices.Compact(slices.Sorted(strings.Lines(missing))) {
-		need, test, _ := strings.Cut(line, "\t")
+		need, test, _ := strings.Cut(strings.TrimSpace(line), "\t")
 		skipped[test] = true
 		byNeed[need]++
 	}
 	fmt.Fprintln(r.w)
 	if len(skipped) > 0 {
-		fmt.Fprintln(r.w, "Tests that were skipped, in whole or in part, for lack of:")
+		fmt.Fprintln(r.w, "Tests that were skipped, in whole or in part, for lack of one or more of:")
 		mostFirst := func(a, b string) int { return cmp.Or(cmp.Compare(byNeed[b], byNeed[a]), cmp.Compare(a, b)) }
 		for _, need := range slices.SortedFunc(maps.Keys(byNeed), mostFirst) {
 			fmt.Fprintf(r.w, "%5d  %s\n", byNeed[need], need)
@@ -97,7 +98,8 @@ func (r *report) summarize(missing string) {
 	for _, e := range r.failed {
 		fmt.Fprintln(r.w, "Failed:", e.Package, cmp.Or(e.Test, "as a whole"))
 	}
-	if r.passed+len(r.failed) > 0 {
-		fmt.Fprintf(r.w, "%d passed, %d failed, %d skipped\n", r.passed, len(r.failed), len(skipped))
+	passed := slices.DeleteFunc(r.passed, func(name string) bool { return skipped[name] }) // a test passes if its subtests skip
+	if len(passed)+len(r.failed) > 0 {
+		fmt.Fprintf(r.w, "%d passed, %d failed, %d skipped\n", len(passed), len(r.failed), len(skipped))
 	}
 }
