@@ -316,10 +316,8 @@ func TestResetOnTheReplicaEndsTheCeilingOfAFlood(t *testing.T) {
 	for _, limit := range []string{"rate", "quota", "window"} {
 		withTrio(t, "c", true, func(c *trio) {
 			check := c.atCeiling(limit)
-			c.exhaust(limit, "k")
-			c.want(false, check)
-			c.atOwner(Check{Limit: limit, Key: "k", Cost: bucket.Reset})
-			time.Sleep(timeout)
+			c.resume(c.nodes["b"].Take)
+			c.watchedAndFull(limit)
 			c.want(true, check)
 		})
 	}

@@ -524,7 +524,7 @@ func (n *Node) learnFromDecision(b *batch, g *group, i int, path path, took time
 	// itself skip the cache, unless there has just been a failure, to keep the most common case fast.
 	isFastPath := path == pathLocal && a.Allowed && !t.Op().Restores() && !n.recentDenials.IsCounting(g.begin)
 	if !isFastPath {
-		n.recentDenials.Add(t, o, g.begin, took)
+		n.recentDenials.Add(t, o, g.begin, took, g.routes[i].To)
 	}
 	n.demand.Learn(t, o, g.begin)
 	if mayCauseEvent := o.LockBegan || o.Period != 0; mayCauseEvent && !o.Withheld {

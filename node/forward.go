@@ -70,7 +70,7 @@ func (n *Node) markExpectedDenials(g *group) {
 	ownerWorkedUntil := n.workedUntil(g.to, g.begin)
 	for i := range g.takes {
 		t := &g.takes[i]
-		n.recentDenials.ForgetOutdated(t, ownerWorkedUntil)
+		n.recentDenials.OwnerWorked(t, ownerWorkedUntil)
 		if !t.DropIfLate && t.Op() == bucket.OpTake {
 			t.DropIfLate = n.recentDenials.WillDeny(t)
 		}

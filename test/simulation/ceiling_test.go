@@ -61,6 +61,8 @@ func TestCeiling(t *testing.T) {
 	}
 }
 
+func (c *cluster) auditCeilingInPauses() { c.auditCeiling((*cluster).pauseRepeatedly) }
+
 func (c *cluster) auditCeiling(inject fault) {
 	defer c.close()
 	for _, m := range c.machines {
@@ -187,7 +189,7 @@ func (m *meteredClient) makeDryRuns() {
 func (m *meteredClient) settleEstimates(refundAt, peekAt *process) {
 	const estimate = 3 * meteredCost
 	m.getDenied()
-	for m.pause(300 * time.Millisecond) {
+	for pause := 100 * time.Millisecond; m.pause(pause); pause += 10 * time.Millisecond { // to meet each phase of a fault
 		m.wantAllowed(node.Check{Cost: estimate})
 		if !m.awaitTokens(m.other, 0) {
 			return

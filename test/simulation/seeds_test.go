@@ -76,6 +76,11 @@ var namedCases = []struct {
 		"an open breaker hid a node that had resumed"},
 	{"LinkTooSlowToOpen", 7706, trialOf(onLink(5, 1, bothWays, delayOf(261))),
 		"a link that was too slow for its handshake was never relayed"},
+	{"ReplicaOverstatesARate", 16, (*cluster).auditCeilingInPauses,
+		"an owner that had less usage than its replica seemed to have got a refund, which lifted the ceiling of a flood"},
+	{"ReplicaLacksTheLastTakes", 38, (*cluster).auditCeilingInPauses,
+		"a replica that lagged seemed to have got a refund, which lifted the ceiling of a flood"},
+	{"FailoverLosesTheLastTake", 26, (*cluster).auditCeilingInPauses, "a new owner that lacked a take seemed to have got a refund too"},
 	{"ReportOfALossyLink", 6, func(c *cluster) { c.relaySlowLink(impairment{loss: 30}) },
 		"a relayed link was reported as not relayed whenever a test of it failed"},
 }

@@ -128,8 +128,8 @@ func (d *Recent) watch(e *denial, now time.Duration) {
 }
 
 // Add learns from a decision: it remembers a denial, and forgets one that an allowed operation disproves.
-// took is the time from sending the operation to its response.
-func (d *Recent) Add(t *bucket.Take, o *bucket.Outcome, sent time.Time, took time.Duration) {
+// took is the time from sending the operation to its response, and owner is the incarnation that has decided.
+func (d *Recent) Add(t *bucket.Take, o *bucket.Outcome, sent time.Time, took time.Duration, owner uint64) {
 	now := sent.Sub(d.start) + took
 	if o.Allowed && d.denialsEnd.hasPassed(now) && d.metersEnd.hasPassed(now) {
 		return
@@ -139,6 +139,7 @@ func (d *Recent) Add(t *bucket.Take, o *bucket.Outcome, sent time.Time, took tim
 	defer s.mu.Unlock()
 	op, e := t.Op(), s.find(hash)
 	r := readingOf(t, o, now-took, now)
+	r.owner = owner
 	if o.Allowed && e.isMetered(t.Limit, now) {
 		e.followOwner(t, r)
 	}
@@ -171,7 +172,9 @@ func (d *Recent) Add(t *bucket.Take, o *bucket.Outcome, sent time.Time, took tim
 		*e = next
 	}
 	d.extend(e, now)
-	e.remember(t.Limit, r)
+	if !t.Advisory { // a replica refills from the arrival of a change, so it can overstate the usage
+		e.remember(t.Limit, r)
+	}
 }
 
 // confirmedFor is how long the denial of a replica spares it further questions. Changes reach a replica about that often.
@@ -180,7 +183,7 @@ const confirmedFor = 20 * time.Millisecond
 // AddFromReplica learns from the verdict of a replica. A replica lags, so it disproves only a denial that it has confirmed before.
 func (d *Recent) AddFromReplica(t *bucket.Take, o *bucket.Outcome, at time.Time) {
 	if !o.Allowed {
-		d.Add(t, o, at, 0)
+		d.Add(t, o, at, 0, 0)
 	}
 	s, hash := d.set(t)
 	s.mu.Lock()

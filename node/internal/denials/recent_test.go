@@ -30,7 +30,7 @@ func TestDenials(t *testing.T) {
 		} {
 			d := NewRecent()
 			take := bucket.Take{Name: "api", Key: "k", Cost: c.cost}
-			d.Add(&take, &c.outcome, time.Now(), 0)
+			d.Add(&take, &c.outcome, time.Now(), 0, 1)
 			take.Cost = c.asked
 			if other := (bucket.Take{Name: "ap", Key: "ik", Cost: 1}); d.Has(&other) {
 				t.Errorf("%s: another bucket counts as empty, too", c.name)
@@ -51,8 +51,8 @@ func TestDenials(t *testing.T) {
 func TestSmallerDenialStays(t *testing.T) {
 	d, denied := NewRecent(), &bucket.Outcome{Decision: bucket.Decision{RetryAfter: bucket.Never}}
 	one, two := bucket.Take{Name: "api", Key: "k", Cost: 1}, bucket.Take{Name: "api", Key: "k", Cost: 2}
-	d.Add(&one, denied, time.Now(), 0)
-	if d.Add(&two, denied, time.Now(), 0); !d.Has(&one) || !d.Has(&two) {
+	d.Add(&one, denied, time.Now(), 0, 1)
+	if d.Add(&two, denied, time.Now(), 0, 1); !d.Has(&one) || !d.Has(&two) {
 		t.Errorf("of one token denied: %t, of two: %t, want both", d.Has(&one), d.Has(&two))
 	}
 }
@@ -62,11 +62,11 @@ func TestDenialsAreInvalidated(t *testing.T) {
 	for cost, stays := range map[int64]bool{-1: false, bucket.Reset: false, 5: false, 4: true, 0: true} {
 		synctest.Test(t, func(t *testing.T) {
 			d, take := NewRecent(), bucket.Take{Cost: 5}
-			d.Add(&take, denied, time.Now(), 0)
+			d.Add(&take, denied, time.Now(), 0, 1)
 			if d.Has(&bucket.Take{Cost: 5, Version: 1}) {
 				t.Error("the denial survives an edit of the limit")
 			}
-			d.Add(&bucket.Take{Cost: cost}, &bucket.Outcome{Decision: bucket.Decision{Allowed: true}}, time.Now(), 0)
+			d.Add(&bucket.Take{Cost: cost}, &bucket.Outcome{Decision: bucket.Decision{Allowed: true}}, time.Now(), 0, 1)
 			if d.Has(&take) != stays {
 				t.Errorf("after cost %d was allowed, cost 5 is denied: %t", cost, !stays)
 			}
@@ -79,7 +79,7 @@ func TestDenialsOfManyClients(t *testing.T) {
 		const clients = 5000
 		d, lost := NewRecent(), 0
 		for i := range clients {
-			d.Add(&bucket.Take{Key: fmt.Sprint(i), Cost: 1}, &bucket.Outcome{Decision: bucket.Decision{RetryAfter: bucket.Never}}, time.Now(), 0)
+			d.Add(&bucket.Take{Key: fmt.Sprint(i), Cost: 1}, &bucket.Outcome{Decision: bucket.Decision{RetryAfter: bucket.Never}}, time.Now(), 0, 1)
 		}
 		for i := range clients {
 			if !d.Has(&bucket.Take{Key: fmt.Sprint(i), Cost: 1}) {
@@ -100,10 +100,10 @@ func TestConfirmedRefundClearsTheCount(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		d, whole := NewRecent(), bucket.Take{Limit: window, Cost: 5}
-		d.Add(&whole, new(bucket.Outcome), time.Now(), 0)
+		d.Add(&whole, new(bucket.Outcome), time.Now(), 0, 1)
 		d.CountAllowed(&bucket.Take{Limit: window, Cost: 1})
 		before := d.WillDeny(&whole)
-		d.Add(&bucket.Take{Limit: window, Cost: -1}, &bucket.Outcome{Decision: bucket.Decision{Allowed: true, Burst: 5, Remaining: 1}}, time.Now(), 0)
+		d.Add(&bucket.Take{Limit: window, Cost: -1}, &bucket.Outcome{Decision: bucket.Decision{Allowed: true, Burst: 5, Remaining: 1}}, time.Now(), 0, 1)
 		if after := d.WillDeny(&whole); !before || after {
 			t.Errorf("the whole window is denied before the refund: %t, and after it: %t", before, after)
 		}

@@ -18,6 +18,8 @@ type reading struct {
 	usage, taken       float64 // tokens in all, and those of the operation that got the report
 	sentAt, receivedAt time.Duration
 	fullAt             time.Duration // at the earliest, without a refund
+	owner              uint64        // incarnation; 0 for a replica
+	isReplicated       bool          // the owner has worked for TTL since, so its replica does not just lag
 }
 
 func readingOf(t *bucket.Take, o *bucket.Outcome, sentAt, receivedAt time.Duration) reading {
@@ -59,7 +61,7 @@ func (m *meter) isFlooded() bool { return m.denials >= FloodAfter }
 // forget clears the count, and makes the client an ordinary one.
 func (m *meter) forget() { m.used, m.denials = 0, 0 }
 
-// remember keeps a reading for the comparison with later ones.
+// remember keeps the owner's reading for the comparison with later ones.
 func (m *meter) remember(l bucket.Limit, r reading) {
 	if !r.follows(m.last) {
 		return
@@ -74,6 +76,9 @@ func (m *meter) remember(l bucket.Limit, r reading) {
 
 // followOwner learns from an operation that the owner has allowed.
 func (m *meter) followOwner(t *bucket.Take, r reading) {
+	if r.owner != m.last.owner {
+		m.last = reading{} // a failover can lose the last takes
+	}
 	if t.Op().Restores() || r.refundedSince(m.last, t.Limit) > 0 {
 		m.forget()
 	}
@@ -82,18 +87,23 @@ func (m *meter) followOwner(t *bucket.Take, r reading) {
 
 // followReplica learns from a dry run that the replica has allowed.
 func (m *meter) followReplica(l bucket.Limit, r reading) {
-	if r.refundedSince(m.last, l) > m.last.taken+margin(l) { // the replica may lack the last takes
+	if m.last.isReplicated && r.refundedSince(m.last, l) > margin(l) {
 		m.forget()
-		m.remember(l, r)
+		m.last = reading{}
 	}
 }
 
-// ForgetOutdated clears the count of an ordinary client if the key's owner has worked since the last change of that count.
-func (d *Recent) ForgetOutdated(t *bucket.Take, ownerWorkedUntil time.Time) {
+// OwnerWorked records up to which time a key's owner has worked. That clears an earlier count of an ordinary client.
+func (d *Recent) OwnerWorked(t *bucket.Take, until time.Time) {
 	s, hash := d.set(t)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if e := s.find(hash); e != nil && !e.isFlooded() && e.countedAt < ownerWorkedUntil.Sub(d.start) {
+	e, worked := s.find(hash), until.Sub(d.start)
+	if e == nil {
+		return
+	}
+	if !e.isFlooded() && e.countedAt < worked {
 		e.used = 0
 	}
+	e.last.isReplicated = e.last.receivedAt+TTL <= worked
 }
