@@ -213,6 +213,8 @@ func push(t *testing.T, from net.IP, to string, sent []byte) {
 	}
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(harness.Slow))
+	// Thousands of full send buffers would use up the TCP memory of the machine, which then drops the packets of all sockets.
+	_ = conn.(*net.TCPConn).SetWriteBuffer(64 << 10)
 	_, _ = conn.Write(sent) // fails if the node closes the connection early
 	_, _ = conn.Read(make([]byte, 1))
 }
