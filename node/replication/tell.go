@@ -18,6 +18,10 @@ const (
 	passPause  = 3                     // passes pause this many times as long as their last note took
 )
 
+// maxPassPause bounds the pause between the messages of a full transfer. A message that packet loss has delayed for seconds
+// must not leave partitions without a replica for three times as long.
+const maxPassPause = time.Second
+
 // An outbox has everything that another node is to be told while the stream to it is open. A pass sends it
 // all buckets of a partition, to begin a replica.
 type outbox struct {
@@ -340,7 +344,7 @@ func (k *Keeper) heard(box *outbox, h Heard) {
 		}
 		if p.pass > 0 {
 			box.passes--
-			box.resting = k.now() + passPause*(k.now()-p.pass)
+			box.resting = k.now() + min(passPause*(k.now()-p.pass), maxPassPause)
 		}
 		k.settled(box, &p)
 	}

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -55,5 +56,20 @@ func TestIgnoredPassIsRequestedAgain(t *testing.T) {
 	}
 	if k.deal(h, pass); len(lost()) > 0 {
 		t.Error("a pass is still requested after it has arrived")
+	}
+}
+
+func TestTransferResumesSoonAfterADelayedMessage(t *testing.T) {
+	for took, pause := range map[time.Duration]time.Duration{10 * time.Millisecond: 30 * time.Millisecond, 8 * time.Second: time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			k := newTimed(1, 0)
+			time.Sleep(time.Second)
+			box := &outbox{boot: 2, passes: 1, flying: []parcel{{number: 1, pass: k.now()}}}
+			time.Sleep(took)
+			k.heard(box, Heard{Notes: 1})
+			if got := box.resting - k.now(); got != pause {
+				t.Errorf("after a message that took %v, the transfer pauses for %v, want %v", took, got, pause)
+			}
+		})
 	}
 }
