@@ -78,11 +78,11 @@ test-deps: ## Installs Redis, gateways, Prometheus, Redis clients and web framew
 
 # With RACE=1, the short simulation is left out: make test-long begins with the same seeds.
 .PHONY: test
-test: ## Runs the tests without the long ones, and counts those that lack a program: two minutes
+test: ## Runs the tests without the long ones, and counts those that lack a program: three minutes
 	@TEST_JSON=-json $(PARTS) $(if $(RACE),test-race test-norace,test-unit test-simulation) test-system
 
 .PHONY: test-long
-test-long: ## Runs the long system tests and the long simulation: 15 minutes
+test-long: ## Runs the long system tests and the long simulation: 20 minutes
 	@TEST_JSON=-json $(PARTS) test-simulation-long test-simulation-race test-system-long
 
 .PHONY: test-all

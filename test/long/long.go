@@ -1,4 +1,4 @@
-// Package long separates the tests of `make test`, which runs in two minutes, from the tests that only
+// Package long separates the tests of `make test`, which runs in a few minutes, from the tests that only
 // `make test-all` runs.
 //
 // `make test` skips a long test or runs a short form of it. The test itself has to call a function of this
