@@ -65,7 +65,8 @@ func (n *Node) ownerTimeout(b *batch, g *group) time.Duration {
 }
 
 // markExpectedDenials sets DropIfLate on the takes that this node will deny if their owner is late. They must not use up
-// the tokens that refill in the meantime. It first clears outdated counts, so that the verdict agrees with the mark.
+// the tokens that refill in the meantime. The count of what has failed open is brought up to date first, so that the
+// verdict agrees with DropIfLate.
 func (n *Node) markExpectedDenials(g *group) {
 	ownerWorkedUntil := n.workedUntil(g.to, g.begin)
 	for i := range g.takes {

@@ -22,7 +22,7 @@ type meter struct {
 	countedAt time.Duration
 	activeAt  time.Duration // of the key's last denial, or of a later operation that a failure policy has allowed
 	denials   int           // since the last known refund or reset, up to FloodAfter
-	last      reading
+	last      reading       // the latest report of the owner
 }
 
 func (m *meter) isWatched(now time.Duration) bool { return now-m.activeAt < watchedFor }
@@ -90,5 +90,6 @@ func (d *Recent) CountAllowed(t *bucket.Take) {
 	}
 }
 
-// IsCounting reports whether any key may have a count, which is so only during and after a failure. It takes no lock.
+// IsCounting reports whether any key may have a count. That begins with a failure, and lasts while such a key keeps being
+// denied. It takes no lock.
 func (d *Recent) IsCounting(at time.Time) bool { return !d.metersEnd.hasPassed(at.Sub(d.start)) }

@@ -10,7 +10,7 @@ import (
 // misses takes that have failed open. A node settles that doubt by how the client behaves:
 //
 //   - An ordinary client's count holds only until the owner works again.
-//   - A client that ignores its denials keeps its count, or it would get the same tokens in each stall of the owner. It is
+//   - A client with FloodAfter denials keeps its count, or it would get the same tokens in each stall of the owner. It is
 //     ordinary again once its bucket has more tokens than the refill explains.
 
 // A reading is the usage that a bucket has reported. Its times count from Recent.start.
