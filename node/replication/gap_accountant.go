@@ -133,7 +133,7 @@ func (a *gapAccountant) bucketStatus() gaps.Status {
 // owner (Pending), and whether some exists only on this node (Exposed).
 func (a *gapAccountant) addCustody(s *gaps.Status) {
 	c := a.inventory.custody()
-	s.Partitions, s.Backers = c.owned, c.replicaNodes
+	s.Partitions, s.Replicas = c.owned, c.replicaNodes
 	s.Pending = c.undelivered
 	if c.undelivered {
 		a.markExposed()

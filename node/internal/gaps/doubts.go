@@ -11,14 +11,14 @@ import (
 	"github.com/tokenring/tokenring/node/usage"
 )
 
-// This file judges billed operations that were sent without a response. They are repeated for as long as their receiver may
+// This file judges billed operations that were sent without a response. They are retried for as long as their receiver may
 // return. If it has failed instead, its own gap covers those that were in flight then.
 
 // DoubtOf returns the doubt about operations that this node has sent to a run since a date.
 func (r *Register) DoubtOf(receiver uint64, from int64) Doubt {
 	d := Doubt{Receiver: receiver, From: from, Age: r.date() - from}
 	if x := r.runs[receiver]; x != nil {
-		d.From -= x.skew
+		d.From -= x.clockOffset
 	}
 	return d
 }
@@ -32,7 +32,7 @@ type abandoned struct {
 }
 
 // span returns the dates between which the operations may have counted. Their own dates are those of their timeouts.
-func (a abandoned) span() (from, to int64) { return a.From - lag, a.To + lastWords }
+func (a abandoned) span() (from, to int64) { return a.From - crashWindow, a.To + endMargin }
 
 // Abandon records that operations in doubt were given up.
 func (r *Register) Abandon(o bucket.Omission) {
@@ -43,7 +43,7 @@ func (r *Register) Abandon(o bucket.Omission) {
 func (r *Register) abandon(a abandoned) {
 	if r.runs[a.Receiver] == nil { // so its end is not on record
 		reason := usage.Lost
-		if r.prehistory { // the receiver may have run a release without a register
+		if r.hasUnrecordedPast { // the receiver may have run a release without a register
 			reason = usage.Crash
 		}
 		from, to := a.span()
@@ -86,24 +86,24 @@ func (r *Register) gapOfAbandoned(a abandoned) gap {
 	return g
 }
 
-// inFlightOf returns the gaps for the operations that a live run still repeats to runs that have failed. The gap of a receiver is not
+// inFlightOf returns the gaps for the operations that a live run still retries to runs that have failed. The gap of a receiver is not
 // enough, since an operation may have been sent after the receiver's end.
 func (r *Register) inFlightOf(x *run) (all []gap) {
-	if x.Up == 0 && x.Owed != 0 { // 72a1f5d does not list its doubts, and soon drops them
-		return []gap{{Interval: usage.Interval{Reason: usage.Crash, From: x.Owed - lag, To: x.Seen}}}
+	if x.Uptime == 0 && x.Owed != 0 { // 72a1f5d does not list its doubts, and soon drops them
+		return []gap{{Interval: usage.Interval{Reason: usage.Crash, From: x.Owed - crashWindow, To: x.Seen}}}
 	}
 	for _, d := range x.Doubts {
 		if to := r.runs[d.Receiver]; to != nil && r.wasInFlight(d) && r.end(to) != 0 {
-			in := usage.Interval{Reason: usage.Crash, From: d.From - lag, To: max(x.Seen, d.From), Node: to.ID, Partitions: to.Partitions}
+			in := usage.Interval{Reason: usage.Crash, From: d.From - crashWindow, To: max(x.Seen, d.From), Node: to.ID, Partitions: to.Partitions}
 			all = append(all, gap{Interval: in})
 		}
 	}
 	return all
 }
 
-// inFlight is how long before the last known status of a failed run an operation may have been sent, and still belong to its crash.
-// The run may have gone on for the rest of the lag after that status.
-const inFlight = lag / 2
+// inFlightWindow is how long before the last known status of a failed run an operation may have been sent, and still belong to its crash.
+// The run may have gone on for the rest of the crashWindow after that status.
+const inFlightWindow = crashWindow / 2
 
 // wasInFlight reports whether operations were sent so close to the failure of their receiver that its gap accounts for them.
 func (r *Register) wasInFlight(d Doubt) bool {
@@ -112,10 +112,10 @@ func (r *Register) wasInFlight(d Doubt) bool {
 		return true
 	}
 	hasFailed := !r.live(x) && !x.Stopped
-	return hasFailed && d.From >= x.Seen-inFlight
+	return hasFailed && d.From >= x.Seen-inFlightWindow
 }
 
-// DoubtFor returns up to which age operations should be repeated to a run.
+// DoubtFor returns up to which age operations should be retried to a run.
 // isMember says whether this node still tries to reach it.
 func (r *Register) DoubtFor(boot uint64, isMember bool) time.Duration {
 	x := r.runs[boot]
@@ -128,7 +128,7 @@ func (r *Register) DoubtFor(boot uint64, isMember bool) time.Duration {
 		return 0
 	case !x.connected && r.end(x) != 0: // a run that is stopping still responds, and a witness can be wrong
 		return dedup.DoubtFor
-	case x.Up == 0:
+	case x.Uptime == 0:
 		return dedup.OlderBilledDoubtFor
 	}
 	return dedup.BilledDoubtFor
@@ -152,11 +152,11 @@ func (r *Register) AllStopped() bool { return !r.hasPeers() }
 // cluster stops, they must have stopped too, so that each saves how the others have ended.
 func (r *Register) MayStop(since time.Duration, together bool) bool {
 	for _, x := range r.runs {
-		if !x.connected || x.Up == 0 {
+		if !x.connected || x.Uptime == 0 {
 			continue
 		}
 		awaitsThis := slices.ContainsFunc(x.Doubts, func(d Doubt) bool { return d.Receiver == r.self.Boot })
-		hasOldStatus := x.heard < int64(since)
+		hasOldStatus := x.receivedAt < int64(since)
 		mustWaitFor := !x.Stopped && (together || hasOldStatus)
 		if awaitsThis || mustWaitFor {
 			return false

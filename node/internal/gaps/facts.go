@@ -16,11 +16,11 @@ import (
 type facts struct {
 	// Omitted is sorted by From. Those of one limit and reason are more than joinWithin apart.
 	Omitted []omission `json:"omitted,omitempty"`
-	// Discarded has for each quota the end of the latest period whose usage some node's keep_usage has let go.
+	// Discarded has for each quota the end of the latest period whose usage some node's keep_usage has discarded.
 	Discarded map[string]int64 `json:"discarded,omitempty"`
 	// Created has for each quota the date before which it had no usage. 72a1f5d drops it, which makes that date unknown.
 	Created   map[string]int64 `json:"created,omitempty"`
-	Abandoned []abandoned      `json:"abandoned,omitempty"` // each at a run in the register
+	Abandoned []abandoned      `json:"abandoned,omitempty"` // their receivers are all in the register
 	Accepted  []acceptance     `json:"accepted,omitempty"`  // sorted by At
 	Horizon   int64            `json:"horizon,omitempty"`   // runs that were last seen by then are pruned
 	// SetBack is the date from which the clock of this node was last set back: see Leap. Other nodes ignore it.
@@ -29,6 +29,7 @@ type facts struct {
 
 func newFacts() facts { return facts{Discarded: map[string]int64{}, Created: map[string]int64{}} }
 
+// An omission is a known loss of usage of the limit Name, or of all limits if that is empty.
 type omission struct {
 	Name   string `json:"n,omitempty"`
 	Reason string `json:"r"`
@@ -44,19 +45,19 @@ const (
 	joinWithin   = int64(time.Minute)
 	maxOmissions = 32 // of one limit and reason; beyond that, the oldest two are joined
 
-	// skew is how far ahead the date of another node can be. Each may be off the median by the tolerance.
-	skew = 3 * int64(clocks.Tolerance)
+	// maxClockSkew is how far ahead the date of another node can be. Each may be off the median by the tolerance.
+	maxClockSkew = 3 * int64(clocks.Tolerance)
 	// Foresight is how far in the future an omission may end.
 	Foresight = time.Minute
-	// anyDate lies after all facts.
-	anyDate = math.MaxInt64 / 2
-	// always is the earliest date, since 0 is none.
-	always = 1
+	// maxDate lies after all facts.
+	maxDate = math.MaxInt64 / 2
+	// minDate is the earliest date, since 0 is none.
+	minDate = 1
 )
 
-func (r *Register) isFuture(date int64) bool { return date > r.date()+skew }
+func (r *Register) isFuture(date int64) bool { return date > r.date()+maxClockSkew }
 
-func (o omission) liesBeyond(date int64) bool { return o.To > date+skew+int64(Foresight) }
+func (o omission) liesBeyond(date int64) bool { return o.To > date+maxClockSkew+int64(Foresight) }
 
 func (r *Register) touchFacts() {
 	r.version++
@@ -70,6 +71,7 @@ func (r *Register) Omit(loss bucket.Omission) {
 	}
 }
 
+// omit adds an omission, and joins it with nearby ones of the same limit and reason.
 func (r *Register) omit(o omission) {
 	all := r.facts.Omitted
 	alike := func(p omission) bool { return p.Name == o.Name && p.Reason == o.Reason }
@@ -129,26 +131,26 @@ func (r *Register) discardOf(name string) gap {
 // AddQuota records the name of a quota.
 func (r *Register) AddQuota(name string) {
 	switch {
-	case r.prehistory:
-		r.create(name, always)
+	case r.hasUnrecordedPast:
+		r.create(name, minDate)
 	case !r.WasQuota(name):
 		r.create(name, r.self.Seen) // it was not there at the last status
 	}
 }
 
 func (r *Register) create(name string, date int64) {
-	r.Discard(name, always)
+	r.Discard(name, minDate)
 	if known := r.facts.Created[name]; known == 0 || date < known {
 		r.facts.Created[name] = date
 		r.touchFacts()
 	}
 }
 
-// Inherit says that this node may get usage from a time of which it has no record, so its quotas may be of any age.
+// Inherit records that this node may get usage from a time of which it has no record, so its quotas may be of any age.
 func (r *Register) Inherit() {
-	r.prehistory = true
+	r.hasUnrecordedPast = true
 	for name := range r.facts.Discarded {
-		r.create(name, always)
+		r.create(name, minDate)
 	}
 }
 
@@ -179,7 +181,7 @@ func (r *Register) WasQuota(name string) bool { return r.facts.Discarded[name] !
 // Quotas returns for how many names WasQuota is true.
 func (r *Register) Quotas() int { return len(r.facts.Discarded) }
 
-// mergeFacts leaves out what lies beyond a date. The node that has such a fact corrects it: see redate.
+// mergeFacts merges facts, except for those that lie beyond a date. The node that has such a fact corrects it: see redate.
 func (r *Register) mergeFacts(in *facts, date int64) {
 	for _, a := range in.Accepted {
 		r.accept(a)
@@ -195,15 +197,15 @@ func (r *Register) mergeFacts(in *facts, date int64) {
 		}
 	}
 	for name, end := range in.Discarded {
-		r.create(name, cmp.Or(in.Created[name], always))
-		if end <= date+skew {
+		r.create(name, cmp.Or(in.Created[name], minDate))
+		if end <= date+maxClockSkew {
 			r.Discard(name, end)
 		}
 	}
-	if in.Horizon <= date+skew {
+	if in.Horizon <= date+maxClockSkew {
 		r.raiseHorizon(in.Horizon)
 	}
-	if isOwnDisk := date == anyDate; isOwnDisk && in.SetBack != 0 {
+	if isOwnDisk := date == maxDate; isOwnDisk && in.SetBack != 0 {
 		r.setBack(in.SetBack)
 	}
 }
@@ -224,50 +226,25 @@ func (r *Register) redate(jump int64) {
 	for name, end := range r.facts.Discarded {
 		isEarly := r.isFuture(end)
 		if isEarly {
-			r.facts.Discarded[name], r.rewound[name] = always, true
+			r.facts.Discarded[name], r.rewound[name] = minDate, true
 		}
-		if isEarly || r.rewound[name] && jump > skew {
+		if isEarly || r.rewound[name] && jump > maxClockSkew {
 			r.omit(omission{Name: name, Reason: string(usage.NotKept), To: now})
 			r.touchFacts()
 		}
 		if r.isFuture(r.facts.Created[name]) {
-			r.create(name, always)
+			r.create(name, minDate)
 		}
 	}
 	for _, o := range slices.Clone(r.facts.Omitted) {
 		if o.liesBeyond(now) {
 			r.facts.Omitted = slices.DeleteFunc(r.facts.Omitted, func(p omission) bool { return p == o })
-			r.omit(omission{o.Name, o.Reason, min(o.From, now-lag), now})
+			r.omit(omission{o.Name, o.Reason, min(o.From, now-crashWindow), now})
 			r.touchFacts()
 		}
 	}
 	if r.isFuture(r.facts.Horizon) {
-		r.facts.Horizon = now - awaited
+		r.facts.Horizon = now - returnTimeout
 		r.touchFacts()
 	}
-}
-
-// Compacted says when this node has last compacted a ledger. Usage that absent runs bring later may not add up any more, so their
-// return no longer closes their gaps.
-func (r *Register) Compacted(at int64) {
-	if at == r.compacted {
-		return
-	}
-	r.compacted = at
-	for _, x := range r.runs {
-		if r.live(x) || x.GivenUp || x.Seen+briefly > at {
-			continue
-		}
-		for _, g := range r.gapsOf(x) {
-			if g.Reason == usage.Lost && r.acceptanceOf(g) == nil {
-				r.lose(g.From, cmp.Or(g.To, x.Seen))
-			}
-			x.GivenUp = true
-			r.touch(x)
-		}
-	}
-}
-
-func (r *Register) lose(from, to int64) {
-	r.Omit(bucket.Omission{Reason: string(usage.Lost), From: from, To: to})
 }

@@ -53,7 +53,7 @@ func (n *trio) send(from *Register, s Status, to ...*Register) {
 	n.t.Helper()
 	to = slices.DeleteFunc(slices.Clone(to), func(r *Register) bool { return r == from })
 	for _, r := range to {
-		s.Backers = append(s.Backers, r.self.Boot)
+		s.Replicas = append(s.Replicas, r.self.Boot)
 	}
 	from.Update(s)
 	data, _ := from.Encode(0)

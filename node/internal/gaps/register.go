@@ -1,16 +1,41 @@
-// Package gaps knows what usage reports may lack (I14), and whether that loss has a bound (I17). Completeness is not assumed: each
-// run of a node is on record from its start, and has a gap once it is gone, unless something shows that its usage has survived. That
-// is its own disk, read by the next run, or the nodes that had its replicas. The prover answers for the data from then on.
+// Package gaps records what usage reports may lack (I14), and whether that loss is bounded (I17).
 //
-// A gap is that of a crash, and leaves reports complete, only if the end of the run is known too: other nodes have seen it crash, or
-// its own disk shows it. A run that merely goes silent may still be deciding.
+// Completeness has to be proven. Each run of a node is on record from its start. Once it is gone it has a gap, unless there is
+// evidence that its usage has survived: on its disk, which the next run has read, or on its replicas. The run that has the usage is
+// responsible for it from then on.
+//
+// A gap counts as a crash, which leaves reports complete, only if the end of the run is known too: other nodes have seen it crash, or
+// its disk shows it. A run that merely goes silent may still be deciding checks.
 //
 // Every node has the whole [Register], a state-based CRDT that travels with heartbeats and is saved with the buckets. A record
 // inside each partition was not chosen: it would be lost together with the usage that it accounts for, and it could not cover what
 // a node allows for partitions that it does not own.
 //
-// Wall clocks only date the gaps, in Unix nanoseconds. Order and liveness follow from the monotonic clock of each run. The package has
-// no lock and no I/O.
+// The package has no lock and no I/O.
+//
+// # Terms
+//
+//   - A run is one process of a node, from its start to its end. Its boot is the number that identifies it.
+//   - A debt is a billed operation that a node has yet to deliver to the owner, and has not saved. It is in doubt if it was sent
+//     and got no response.
+//   - A date is the corrected wall clock in Unix nanoseconds. Dates only label gaps.
+//   - An uptime is the monotonic time since a run began, and decides order and liveness. Uptimes and ages are in nanoseconds.
+//   - 72a1f5d is the first release with a register. It drops the fields that it does not know from what it relays.
+//
+// # Files
+//
+//   - verdict.go: judge, the pure function that decides whether a run leaves a gap. Start here.
+//   - evidence.go: derives the input of judge from the register.
+//   - query.go: lists the gaps of a report.
+//   - run.go: the record of a run, and how two versions of it merge.
+//   - register.go: updating, sending, saving, restoring and pruning the register.
+//   - witness.go: crash detection from the events of connections.
+//   - doubts.go: operations in doubt.
+//   - facts.go: losses that belong to no run, and when each quota was created.
+//   - accept.go: gap ids, and acceptance by an operator.
+//   - compaction.go: when ledgers may be compacted, and what that means for absent runs.
+//   - leap.go: clock jumps.
+//   - shared.go: the register of Redis mode.
 package gaps
 
 import (
@@ -36,19 +61,20 @@ type Register struct {
 	facts   facts
 	version Version
 
-	// The facts are sent as a whole, after a change and every repeatFacts.
-	factsChanged, factsDue Version
-	factsSent              int64 // Status.Up of factsDue
+	// The facts are sent as a whole, after a change and at intervals of resendFactsEvery.
+	factsChanged Version // of their last change
+	factsDue     Version // of their last change or periodic resend
+	factsSent    int64   // uptime of the last periodic resend
 
-	compacted  int64           // see Compacted
-	prehistory bool            // see Inherit
-	rewound    map[string]bool // see redate
-	counted    int64           // see CountedAt
-	lastOnDisk uint64          // boot of the run that has written the data directory last, or 0
+	compactedAt       int64           // date of this node's last compaction
+	hasUnrecordedPast bool            // see Inherit
+	rewound           map[string]bool // quotas whose Discarded date lay in the future: see redate
+	countedAt         int64           // the last date at which this node had usage: see Leap
+	lastOnDisk        uint64          // boot of the run that has written the data directory last, or 0
 }
 
-// repeatFacts is how soon a node gets the facts again, in case its clock was behind and it has taken them for future ones.
-const repeatFacts = int64(30 * time.Second)
+// resendFactsEvery is how often unchanged facts are sent again. A node whose clock was behind has ignored them as lying in the future.
+const resendFactsEvery = int64(30 * time.Second)
 
 // A message is the encoding of changes. It is saved on disk, so a later release may only add fields.
 type message struct {
@@ -65,9 +91,10 @@ func New(id string, boot uint64, date func() int64, uptime func() time.Duration)
 	return r
 }
 
-// up returns the monotonic time, which is never 0.
+// up returns the uptime of this run, which is never 0.
 func (r *Register) up() int64 { return int64(r.uptime()) + 1 }
 
+// touch marks a run as changed, so that it is sent and saved.
 func (r *Register) touch(x *run) {
 	r.version++
 	x.version = r.version
@@ -76,42 +103,42 @@ func (r *Register) touch(x *run) {
 // Update replaces the status of this node.
 func (r *Register) Update(s Status) {
 	began := r.self.Began
-	s.Seen, s.Up = r.date(), max(r.up(), r.self.Up+1)
-	r.self.Status, r.self.heard = s, s.Up
-	r.self.Began = s.Seen - s.Up // so it is corrected with the clock
-	r.notePending(r.self)
+	s.Seen, s.Uptime = r.date(), max(r.up(), r.self.Uptime+1)
+	r.self.Status, r.self.receivedAt = s, s.Uptime
+	r.self.Began = s.Seen - s.Uptime // so it is corrected with the clock
+	r.trackPending(r.self)
 	r.touch(r.self)
-	r.succeed()
-	if s.Partitions > 0 { // until then the clock may not have been compared
+	r.endEarlierRuns()
+	if s.Partitions > 0 { // until then the clock may not have been compared with those of other nodes
 		r.redate(r.self.Began - began)
-		r.noteRunsAhead()
+		r.markClocksAhead()
 	}
-	if s.Up-r.factsSent >= repeatFacts {
-		r.factsDue, r.factsSent = r.version, s.Up
+	if s.Uptime-r.factsSent >= resendFactsEvery {
+		r.factsDue, r.factsSent = r.version, s.Uptime
 	}
 	r.prune()
 }
 
-func (r *Register) notePending(x *run) {
+func (r *Register) trackPending(x *run) {
 	if !x.Pending {
-		x.pending = 0
-	} else if x.pending == 0 {
-		x.pending = r.up()
+		x.pendingSince = 0
+	} else if x.pendingSince == 0 {
+		x.pendingSince = r.up()
 	}
 }
 
-// succeed records that the other runs of this node have ended. Their replicas may make up for a damaged disk.
-func (r *Register) succeed() {
+// endEarlierRuns gives the other runs of this node a successor. Their replicas may make up for a damaged disk.
+func (r *Register) endEarlierRuns() {
 	known, replicated := false, true
 	for _, x := range r.runs {
 		if !r.isOwn(x) || r.live(x) {
 			continue
 		}
-		if x.Next == 0 {
-			x.Next = cmp.Or(r.successor(x), r.self).Boot
+		if x.Successor == 0 {
+			x.Successor = cmp.Or(r.successor(x), r.self).Boot
 			r.touch(x)
 		}
-		if x.Next == r.self.Boot {
+		if x.Successor == r.self.Boot {
 			known, replicated = true, replicated && r.replicated(x)
 		}
 	}
@@ -120,9 +147,10 @@ func (r *Register) succeed() {
 	}
 }
 
-// isOwn reports whether a run is of this node. After a rename, only the disk shows that. If the run is heard from, the disk was a copy.
+// isOwn reports whether a run is of this node. After a change of the node's id, only the disk shows that. If the run that wrote the
+// disk still sends statuses, it is another node, whose disk was cloned.
 func (r *Register) isOwn(x *run) bool {
-	return x.ID == r.self.ID || x.Boot == r.lastOnDisk && x.heard == 0
+	return x.ID == r.self.ID || x.Boot == r.lastOnDisk && x.receivedAt == 0
 }
 
 // Encode returns the changes after a version, or nil, and the current version.
@@ -130,7 +158,7 @@ func (r *Register) Encode(after Version) ([]byte, Version) {
 	return r.encode(after, r.factsDue > after, func(x *run) bool { return x.version > after })
 }
 
-// Save is Encode for the disk. It includes the runs that other nodes would hear from themselves.
+// Save is Encode for the disk. It also includes the connected runs, whose statuses Encode does not relay.
 func (r *Register) Save(after Version) ([]byte, Version) {
 	return r.encode(after, r.factsChanged > after, func(x *run) bool { return x.version > after || x.connected })
 }
@@ -156,7 +184,7 @@ func (r *Register) encode(after Version, withFacts bool, includes func(*run) boo
 func (r *Register) Receive(data []byte) error {
 	from, err := r.merge(data, r.date())
 	if x := r.runs[from.Boot]; err == nil && x != nil {
-		r.heardFrom(x, from.last())
+		r.recordArrival(x, from.last())
 	}
 	return err
 }
@@ -172,14 +200,14 @@ type Disk struct {
 func (r *Register) Restore(d Disk) {
 	var last run // those before it were judged by their successors
 	for _, data := range d.Notes {
-		from, err := r.merge(data, anyDate)
+		from, err := r.merge(data, maxDate)
 		d.Damaged = d.Damaged || err != nil
 		if from.Boot != last.Boot || from.last().since(last.last()) > 0 {
 			last = from
 		}
 	}
 	if last.Seen != 0 { // buckets are saved with the start of their latest period, if that is later
-		r.counted = min(r.counted, last.Seen)
+		r.countedAt = min(r.countedAt, last.Seen)
 	}
 	x := r.runs[last.Boot]
 	r.lastOnDisk = last.Boot
@@ -187,16 +215,17 @@ func (r *Register) Restore(d Disk) {
 	case d.Damaged || x == nil:
 		r.self.Damaged = d.Damaged || d.Outdated
 	case d.Outdated:
-		x.mergeDisk(&run{Copied: last.Seen, CopiedUp: last.Up})
+		x.mergeRecovery(recovery{BackupAt: last.Seen, BackupUptime: last.Uptime})
 	default:
-		x.mergeDisk(&run{Saved: last.Seen, SavedUp: last.Up, SavedOwed: last.Owed, SavedOverdue: last.owesLongerThan(savedDebtAge)})
+		x.mergeRecovery(recovery{SavedAt: last.Seen, SavedUptime: last.Uptime, SavedOwed: last.Owed, SavedOverdue: last.owesLongerThan(savedDebtAge)})
 	}
 	if r.self.Damaged {
 		r.Inherit()
 	}
 }
 
-// merge returns the sender's record of itself, or the zero run if that is unchanged. It leaves out facts that lie beyond a date.
+// merge merges a message, except for facts that lie beyond a date. It returns the sender's record of itself, or the zero run if the
+// message has none.
 func (r *Register) merge(data []byte, date int64) (from run, err error) {
 	var m message
 	if err := json.Unmarshal(data, &m); err != nil {
@@ -226,29 +255,33 @@ func (r *Register) addRun(x *run) {
 		return
 	}
 	r.runs[x.Boot] = x
-	x.changed = r.up()
-	r.notePending(x)
+	x.updatedAt = r.up()
+	r.trackPending(x)
 	r.touch(x)
 	hasUsage := x.Pending || x.Partitions > 0
-	if hasUsage && x.Began+briefly < r.compacted { // it has decided in isolation
-		r.lose(x.Began, x.Seen)
+	if hasUsage && x.Began+maxStall < r.compactedAt { // it has decided in isolation
+		r.recordLoss(x.Began, x.Seen)
 	}
 }
 
 func (r *Register) mergeRun(x, in *run) {
 	silence := in.last().since(x.last())
 	if silence > 0 {
-		x.changed = r.up()
+		x.updatedAt = r.up()
 	}
-	if x.GivenUp && silence > briefly && !x.Stopped {
-		r.lose(x.Seen-lag, in.Seen)
+	if x.MissedCompaction && silence > maxStall && !x.Stopped {
+		r.recordLoss(x.Seen-crashWindow, in.Seen)
 	}
 	newStatus := x.mergeStatus(in)
-	if known, other := r.runs[x.Next], r.runs[in.Next]; silence == 0 && known != nil && other != nil && other.Began < known.Began {
-		x.Next, newStatus = in.Next, true // a run that began with a backup did not know of those between
+	known, other := r.runs[x.Successor], r.runs[in.Successor]
+	hasEarlierSuccessor := known != nil && other != nil && other.Began < known.Began
+	if silence == 0 && hasEarlierSuccessor {
+		x.Successor, newStatus = in.Successor, true // a run that began with a backup did not know of those between
 	}
-	r.notePending(x)
-	if x.mergeDisk(in) || newStatus && !x.connected {
+	r.trackPending(x)
+	newRecovery := x.mergeRecovery(in.recovery)
+	mustRelay := newStatus && !x.connected // a connected run sends its own status to all nodes
+	if newRecovery || mustRelay {
 		r.touch(x)
 	}
 }

@@ -5,23 +5,23 @@ import (
 	"slices"
 )
 
-// A Status is what a running node says of itself with each heartbeat.
+// A Status is sent with each heartbeat. It says what would be lost if its node failed now.
 type Status struct {
 	Seen       int64 `json:"t"`           // its date; set by Update
-	Up         int64 `json:"n,omitempty"` // nanoseconds since the run began, which order its statuses; 72a1f5d drops the field
-	Partitions int   `json:"p,omitempty"` // that it owns
-	Exposed    bool  `json:"x,omitempty"` // it has usage, older than the replication lag, that no other node has
-	Pending    bool  `json:"u,omitempty"` // it has usage that has yet to reach the owner
-	Owed       int64 `json:"o,omitempty"` // date of the oldest billed operation that it owes and has not saved, or 0
-	Overdue    bool  `json:"v,omitempty"` // one of those, not in doubt, is too old for the gap of any crash, or the run has stopped
-	DebtAge    int64 `json:"q,omitempty"` // nanoseconds that the oldest of those, not in doubt, has waited; 72a1f5d drops the field
-	Stopped    bool  `json:"s,omitempty"` // it takes no more checks, and ends within moments
-	// Backers are the runs that have replicas of its usage. Each removes itself once it has taken over from a run that is gone.
-	Backers []uint64 `json:"k,omitempty"`
-	Doubts  []Doubt  `json:"h,omitempty"`
+	Uptime     int64 `json:"n,omitempty"` // orders the statuses of a run; set by Update; 72a1f5d drops the field
+	Partitions int   `json:"p,omitempty"` // how many the node owns
+	Exposed    bool  `json:"x,omitempty"` // the node has usage, older than the replication lag, that no other node has
+	Pending    bool  `json:"u,omitempty"` // the node has usage that has yet to reach its owner
+	Owed       int64 `json:"o,omitempty"` // date of the oldest debt, or 0
+	Overdue    bool  `json:"v,omitempty"` // a debt that is not in doubt is older than OverdueAfter, or remains after the stop
+	DebtAge    int64 `json:"q,omitempty"` // age of the oldest debt that is not in doubt; 72a1f5d drops the field
+	Stopped    bool  `json:"s,omitempty"` // the node takes no more checks, and is about to exit
+	// Replicas has the boots of the runs that replicate the node's usage. Each removes itself in Register.TakeOver.
+	Replicas []uint64 `json:"k,omitempty"`
+	Doubts   []Doubt  `json:"h,omitempty"`
 }
 
-// owesLongerThan reports whether an operation that is not in doubt is overdue, or has waited for more than so many nanoseconds.
+// owesLongerThan reports whether a debt that is not in doubt is overdue, or older than age.
 func (s *Status) owesLongerThan(age int64) bool { return s.Overdue || s.DebtAge > age }
 
 // A Doubt stands for the billed operations that a run has sent to another one without a response. Only that one can say whether
@@ -32,10 +32,10 @@ type Doubt struct {
 	Age      int64  `json:"a,omitempty"` // of the oldest, in nanoseconds
 }
 
-// A moment is a point in one run.
+// A moment is a point in one run, as a date and as an uptime.
 type moment struct{ date, up int64 }
 
-// since returns the nanoseconds from an earlier moment. Dates count only if a release without counters has been involved.
+// since returns the time from an earlier moment. It falls back on dates if 72a1f5d has dropped an uptime.
 func (m moment) since(earlier moment) int64 {
 	if m.up != 0 && earlier.up != 0 {
 		return m.up - earlier.up
@@ -43,59 +43,72 @@ func (m moment) since(earlier moment) int64 {
 	return m.date - earlier.date
 }
 
-// A run is one incarnation of a node. Its dates are by its own corrected clock.
+// A run is one incarnation of a node. Its dates are by its own corrected clock. The parts are embedded to keep the JSON flat.
 type run struct {
-	Boot  uint64 `json:"b"`
-	ID    string `json:"i"`
-	Began int64  `json:"a"`
-	Status
-	Damaged bool `json:"d,omitempty"` // it began with a damaged disk, and nothing is known to make up for that
+	Boot    uint64 `json:"b"`
+	ID      string `json:"i"`
+	Began   int64  `json:"a"`
+	Status         // the latest one
+	Damaged bool   `json:"d,omitempty"` // it began with a damaged disk, and no replicas are known to make up for that
+	ending
+	recovery
 
-	// These hold until a later status shows that the run has gone on.
-	Gone    int64  `json:"g,omitempty"` // when another node saw it crash
-	Next    uint64 `json:"e,omitempty"` // the run of the same node that has followed it
-	GivenUp bool   `json:"c,omitempty"` // ledgers were compacted
-	Ahead   bool   `json:"m,omitempty"` // its last status lay in the future, which no longer shows once that date has come
-
-	// A later run has read its disk, which had everything up to Saved except for what was owed since SavedOwed. The run has ended
-	// within the lag after that.
-	Saved     int64 `json:"r,omitempty"`
-	SavedUp   int64 `json:"rn,omitempty"`
-	SavedOwed int64 `json:"w,omitempty"`
-	// SavedOverdue says that a debt which the disk lacked may have been older than the lag at the end of the run.
-	SavedOverdue bool `json:"wv,omitempty"`
-	// The same as Saved of an outdated disk, such as a backup, which does not show when the run has ended.
-	Copied   int64 `json:"y,omitempty"`
-	CopiedUp int64 `json:"yn,omitempty"`
-
-	version Version // of the last change that other nodes should get from this one
 	contact
+	version Version // of the last change that this node should send to others
 }
 
-// A contact is what this node has seen of another run by itself. Its times are those of Status.Up here, and 0 for never.
+// An ending is what other runs have concluded since the last status of a run. A later status replaces it.
+type ending struct {
+	CrashedAt        int64  `json:"g,omitempty"` // date at which another node saw it crash
+	Successor        uint64 `json:"e,omitempty"` // boot of the next run of the same node
+	MissedCompaction bool   `json:"c,omitempty"` // ledgers were compacted in its absence: see Register.Compacted
+	ClockAhead       bool   `json:"m,omitempty"` // its last status was dated in the future, which would not show once that date has passed
+}
+
+// A recovery is what later runs have found in the data directory of a run.
+type recovery struct {
+	// The last status in a current directory, which has all usage up to then except for the debts. The run ended within the
+	// crashWindow after that status.
+	SavedAt      int64 `json:"r,omitempty"`
+	SavedUptime  int64 `json:"rn,omitempty"`
+	SavedOwed    int64 `json:"w,omitempty"`
+	SavedOverdue bool  `json:"wv,omitempty"` // a debt in that status was older than savedDebtAge
+
+	// The last status in an outdated directory, such as a backup. The run may have gone on for any time after it.
+	BackupAt     int64 `json:"y,omitempty"`
+	BackupUptime int64 `json:"yn,omitempty"`
+}
+
+// A contact is what this node has observed of another run. It is neither sent nor saved. Its times are uptimes of this node, and 0
+// means never.
 type contact struct {
-	connected bool   // its stream is open
-	heard     int64  // when its status last arrived on that stream
-	direct    moment // of that status
-	made      int64  // when that status was made, or a little earlier
-	transit   int64  // the least by which a time here has exceeded Status.Up on arrival
-	skew      int64  // how far dates here were ahead of its own then
-	lost      int64  // when the stream ended
-	changed   int64  // when a new status last arrived, also through other nodes
-	pending   int64  // since when its statuses have been Pending
-	closed    int64  // see Register.Closed
-	refused   int64  // when its port first refused a connection after heard
+	// The run's stream to this node, and the last status on it.
+	connected      bool
+	disconnectedAt int64
+	received       moment // of that status, by the clocks of the run
+	receivedAt     int64
+	sentAt         int64 // estimated
+	minTransit     int64 // the minimum of receivedAt - Status.Uptime, which stands for a delivery without delay
+	clockOffset    int64 // how far this node's date was ahead of the run's
+
+	// Its statuses, including those that other nodes have relayed.
+	updatedAt    int64 // when the latest one arrived
+	pendingSince int64 // since when they have been Pending
+
+	// The signs of a crash.
+	closedAt  int64 // see Register.Closed
+	refusedAt int64 // when its port first refused a connection after receivedAt
 }
 
-func (x *run) last() moment   { return moment{x.Seen, x.Up} }
-func (x *run) saved() moment  { return moment{x.Saved, x.SavedUp} }
-func (x *run) copied() moment { return moment{x.Copied, x.CopiedUp} }
+func (x *run) last() moment        { return moment{x.Seen, x.Uptime} }
+func (d *recovery) saved() moment  { return moment{d.SavedAt, d.SavedUptime} }
+func (d *recovery) backup() moment { return moment{d.BackupAt, d.BackupUptime} }
 
-// reaches reports whether a moment lies so close to the last status that only a crash's worth of usage can have come after it.
-func (x *run) reaches(m moment) bool { return m.date != 0 && x.last().since(m) <= lag }
+// isNearEnd reports whether a moment lies at most a crashWindow before the last status.
+func (x *run) isNearEnd(m moment) bool { return m.date != 0 && x.last().since(m) <= crashWindow }
 
 // savedAll reports whether the run has stopped gracefully, and its last snapshot has been read.
-func (x *run) savedAll() bool { return x.Stopped && x.Saved != 0 && x.last().since(x.saved()) <= 0 }
+func (x *run) savedAll() bool { return x.Stopped && x.SavedAt != 0 && x.last().since(x.saved()) <= 0 }
 
 // handedOver reports whether the run has stopped gracefully, and has left all its usage with nodes that go on.
 func (x *run) handedOver() bool { return x.Stopped && x.Partitions == 0 && !x.Exposed }
@@ -109,37 +122,36 @@ func (x *run) mergeStatus(in *run) (changed bool) {
 		x.Began = in.Began
 		x.Status = in.Status
 		x.Damaged = in.Damaged
-		x.Gone, x.Next = in.Gone, in.Next
-		x.GivenUp, x.Ahead = in.GivenUp, in.Ahead
+		x.ending = in.ending
 		return true
 	}
 	before := *x
-	if x.Up == 0 { // an older node has passed it on
-		x.Up, x.DebtAge, x.Doubts = in.Up, in.DebtAge, in.Doubts
+	if x.Uptime == 0 { // 72a1f5d has relayed it without these fields
+		x.Uptime, x.DebtAge, x.Doubts = in.Uptime, in.DebtAge, in.Doubts
 	}
 	x.Exposed = x.Exposed || in.Exposed
-	x.GivenUp = x.GivenUp || in.GivenUp
-	x.Ahead = x.Ahead || in.Ahead
-	x.Gone = earliest(x.Gone, in.Gone)
-	x.Next = cmp.Or(x.Next, in.Next)
-	x.Backers = slices.DeleteFunc(x.Backers, func(b uint64) bool { return !slices.Contains(in.Backers, b) })
-	sameFlags := x.Exposed == before.Exposed && x.GivenUp == before.GivenUp && x.Ahead == before.Ahead && x.Up == before.Up
-	return !sameFlags || x.Gone != before.Gone || x.Next != before.Next || len(x.Backers) != len(before.Backers)
+	x.MissedCompaction = x.MissedCompaction || in.MissedCompaction
+	x.ClockAhead = x.ClockAhead || in.ClockAhead
+	x.CrashedAt = earliest(x.CrashedAt, in.CrashedAt)
+	x.Successor = cmp.Or(x.Successor, in.Successor)
+	x.Replicas = slices.DeleteFunc(x.Replicas, func(b uint64) bool { return !slices.Contains(in.Replicas, b) })
+	sameStatus := x.Exposed == before.Exposed && x.Uptime == before.Uptime && len(x.Replicas) == len(before.Replicas)
+	return !sameStatus || x.ending != before.ending
 }
 
-// mergeDisk takes what a later run has found on the disk of this one, and reports whether that is new.
-func (x *run) mergeDisk(in *run) (changed bool) {
-	if in.Saved != 0 && in.saved().since(x.saved()) > 0 {
-		x.Saved, x.SavedUp = in.Saved, in.SavedUp
+// mergeRecovery merges what a later run has found on the disk of this one, and reports whether that is new.
+func (x *run) mergeRecovery(in recovery) (changed bool) {
+	if in.SavedAt != 0 && in.saved().since(x.saved()) > 0 {
+		x.SavedAt, x.SavedUptime = in.SavedAt, in.SavedUptime
 		x.SavedOwed = in.SavedOwed
 		changed = true
 	}
-	if in.SavedOverdue && !x.SavedOverdue { // apart from Saved, which 72a1f5d may have passed on without it
+	if in.SavedOverdue && !x.SavedOverdue { // 72a1f5d may have relayed SavedAt without it
 		x.SavedOverdue = true
 		changed = true
 	}
-	if in.Copied != 0 && in.copied().since(x.copied()) > 0 {
-		x.Copied, x.CopiedUp = in.Copied, in.CopiedUp
+	if in.BackupAt != 0 && in.backup().since(x.backup()) > 0 {
+		x.BackupAt, x.BackupUptime = in.BackupAt, in.BackupUptime
 		changed = true
 	}
 	return changed

@@ -15,24 +15,24 @@ import (
 // Shared is the register of Redis mode. Buckets outlive the nodes there, so a run can only take with it what it owes. It is a
 // state-based CRDT too: Redis stores it, and nodes send it to each other while that fails. Its dates are by the clock of Redis.
 type Shared struct {
-	register *Register // has the omissions and acceptances
-	runs     map[uint64]debtor
-	self     debtor
-	ahead    int64                    // how far the clock of Redis is ahead of the machine's, in nanoseconds
-	began    time.Time                // by the machine's clock
-	recorded map[bucket.Omission]bool // the drops of the last Update, which keep the dates that they got first
+	register    *Register // has the omissions and acceptances
+	runs        map[uint64]debtor
+	self        debtor
+	clockOffset int64                    // how far the clock of Redis is ahead of the machine's, in nanoseconds
+	began       time.Time                // by the machine's clock
+	recorded    map[bucket.Omission]bool // the drops of the last Update, which keep the dates that they got first
 }
 
 // A debtor is the status of a run in Redis mode.
 type debtor struct {
-	Boot    uint64           `json:"b"`
-	ID      string           `json:"i"`
-	Serial  uint64           `json:"n"` // orders its statuses
-	Began   int64            `json:"a"`
-	Seen    int64            `json:"t"`
-	Owed    map[string]int64 `json:"o,omitempty"` // by limit, the date of the oldest billed operation
-	Blind   bool             `json:"u,omitempty"` // it began during an outage of Redis
-	Stopped bool             `json:"s,omitempty"`
+	Boot          uint64           `json:"b"`
+	ID            string           `json:"i"`
+	Serial        uint64           `json:"n"` // orders its statuses
+	Began         int64            `json:"a"`
+	Seen          int64            `json:"t"`
+	Owed          map[string]int64 `json:"o,omitempty"` // by limit, the date of the oldest billed operation
+	BeganInOutage bool             `json:"u,omitempty"` // see BeginBlind
+	Stopped       bool             `json:"s,omitempty"`
 }
 
 // A sharedMessage is stored in Redis, so a later release may only add fields.
@@ -53,15 +53,15 @@ const (
 // NewShared returns the register of a run that begins now. The run is on record from its first Update.
 func NewShared(id string, boot uint64, now func() time.Time) *Shared {
 	s := &Shared{runs: map[uint64]debtor{}, self: debtor{Boot: boot, ID: id}, began: now()}
-	s.register = New(id, boot, func() int64 { return now().UnixNano() + s.ahead }, func() time.Duration { return 0 })
+	s.register = New(id, boot, func() int64 { return now().UnixNano() + s.clockOffset }, func() time.Duration { return 0 })
 	return s
 }
 
 // SetClock takes a time that Redis has read between two times of this machine.
 func (s *Shared) SetClock(remote, sent, received time.Time) {
 	least, most := int64(remote.Sub(received)), int64(remote.Sub(sent))
-	if s.ahead < least-clockSlack || s.ahead > most+clockSlack {
-		s.ahead = (least + most) / 2
+	if s.clockOffset < least-clockSlack || s.clockOffset > most+clockSlack {
+		s.clockOffset = (least + most) / 2
 	}
 }
 
@@ -71,11 +71,11 @@ func (s *Shared) Update(unbilled []bucket.Omission, urgent bool) (owing bool) {
 	owed, recorded := map[string]int64{}, map[bucket.Omission]bool{}
 	for _, o := range unbilled {
 		if o.To == 0 {
-			owed[o.Name] = earliest(owed[o.Name], o.From+s.ahead)
+			owed[o.Name] = earliest(owed[o.Name], o.From+s.clockOffset)
 			continue
 		}
 		if !s.recorded[o] {
-			s.register.omit(omission{o.Name, o.Reason, o.From + s.ahead, o.To + s.ahead})
+			s.register.omit(omission{o.Name, o.Reason, o.From + s.clockOffset, o.To + s.clockOffset})
 		}
 		recorded[o] = true
 	}
@@ -84,7 +84,7 @@ func (s *Shared) Update(unbilled []bucket.Omission, urgent bool) (owing bool) {
 	owing = len(owed) > 0 || len(s.self.Owed) > 0
 	if urgent || owing || now-s.self.Seen > refreshAfter {
 		s.self.Serial++
-		s.self.Began = s.began.UnixNano() + s.ahead
+		s.self.Began = s.began.UnixNano() + s.clockOffset
 		s.self.Seen = now
 		s.self.Owed = owed
 		s.add(s.self)
@@ -92,20 +92,20 @@ func (s *Shared) Update(unbilled []bucket.Omission, urgent bool) (owing bool) {
 	return owing
 }
 
-// Stop makes the next urgent Update the last word of this run: what it owes then is lost.
+// Stop makes the next urgent Update the final status of this run: what it owes then is lost.
 func (s *Shared) Stop() { s.self.Stopped = true }
 
 // BeginBlind records that Redis has failed before this run has first written to it.
-func (s *Shared) BeginBlind() { s.self.Blind = true }
+func (s *Shared) BeginBlind() { s.self.BeganInOutage = true }
 
 // Succeed judges the last run of this node. Call it once, when this run has first written to Redis. If that one has ended without
-// a word, Redis was away at the restart, and no other node has lived through it, then it may have owed usage of any billed limit.
+// a final status, Redis was down at the restart, and no other node has lived through it, then it may have owed usage of any billed limit.
 func (s *Shared) Succeed(billed []string) {
-	if !s.self.Blind {
+	if !s.self.BeganInOutage {
 		return
 	}
 	for _, z := range s.runs {
-		isWitness := z.ID != s.self.ID && !z.Blind && z.Began < s.self.Began && z.Seen >= s.self.Began
+		isWitness := z.ID != s.self.ID && !z.BeganInOutage && z.Began < s.self.Began && z.Seen >= s.self.Began
 		if isWitness {
 			return
 		}
@@ -143,7 +143,7 @@ func (s *Shared) add(x debtor) {
 	oldest := s.byAge()[0]
 	for name := range oldest.Owed {
 		if g := s.debtOf(oldest, name); s.register.acceptanceOf(g) == nil {
-			s.register.omit(omission{name, string(usage.Lost), g.From, cmp.Or(g.To, oldest.Seen+lag)})
+			s.register.omit(omission{name, string(usage.Lost), g.From, cmp.Or(g.To, oldest.Seen+crashWindow)})
 		}
 	}
 	delete(s.runs, oldest.Boot)
@@ -159,7 +159,7 @@ func (s *Shared) byAge() []debtor {
 
 // Encode returns the register for other nodes. It leaves out runs without debts that were last seen long ago.
 func (s *Shared) Encode() []byte {
-	horizon := s.register.date() - awaited
+	horizon := s.register.date() - returnTimeout
 	return s.encode(slices.DeleteFunc(s.byAge(), func(x debtor) bool { return len(x.Owed) == 0 && x.Seen < horizon }))
 }
 
@@ -174,7 +174,7 @@ func (s *Shared) Merge(data []byte) error {
 	if err := json.Unmarshal(data, &m); err != nil && len(data) > 0 {
 		return fmt.Errorf("read the record of gaps: %w", err)
 	}
-	s.register.mergeFacts(&m.Facts, anyDate)
+	s.register.mergeFacts(&m.Facts, maxDate)
 	for _, x := range m.Runs {
 		s.add(x)
 	}
@@ -206,7 +206,7 @@ func (s *Shared) debtOf(x debtor, limit string) gap {
 		g.To = x.Seen
 	case next.Boot != 0:
 		g.To = next.Began
-	case x.Boot != s.self.Boot && s.register.date()-x.Seen > briefly:
+	case x.Boot != s.self.Boot && s.register.date()-x.Seen > maxStall:
 		g.Reason = usage.Silent
 	default:
 		g.Reason, g.subject = usage.Pending, fmt.Sprint("pending ", x.Boot, " ", limit)
@@ -229,7 +229,9 @@ func (s *Shared) debts(limit string) (all []gap) {
 // Gaps returns what the reports of a limit may lack, or for "" only the debts of all limits. Usage is pending only if it was owed
 // by a time of this machine.
 func (s *Shared) Gaps(limit string, owedBy time.Time) []usage.Interval {
-	all := slices.DeleteFunc(s.debts(limit), func(g gap) bool { return g.Reason == usage.Pending && g.From > owedBy.UnixNano()+s.ahead+clockSlack })
+	all := slices.DeleteFunc(s.debts(limit), func(g gap) bool {
+		return g.Reason == usage.Pending && g.From > owedBy.UnixNano()+s.clockOffset+clockSlack
+	})
 	return s.register.show(append(all, s.register.omissionsOf(limit, nil)...))
 }
 

@@ -8,76 +8,77 @@ import (
 // This file records what this node sees of the end of other runs.
 //
 // A port that refuses connections does not prove a crash, since a firewall can refuse them while the node goes on deciding. But a
-// firewall does not close a connection in order. So a crash is witnessed if the machine has done that after the last status, and
+// firewall does not close a connection gracefully. So a crash is witnessed if the machine has done that after the last status, and
 // then refuses connections.
 
-// overtaking is how much later than an event on one connection a status can arrive on another.
-const overtaking = int64(500 * time.Millisecond)
+// maxReordering is how much later than an event on one connection a status can arrive on another.
+const maxReordering = int64(500 * time.Millisecond)
 
-// heardFrom records that a status has arrived on the stream of its run.
-func (r *Register) heardFrom(x *run, status moment) {
+// recordArrival records that a status has arrived on the stream of its run.
+func (r *Register) recordArrival(x *run, status moment) {
 	now := r.up()
-	if x.heard == 0 || now-status.up < x.transit {
-		x.transit = now - status.up
+	if x.receivedAt == 0 || now-status.up < x.minTransit {
+		x.minTransit = now - status.up
 	}
 	var delay int64 // by a stall or a slow link
-	x.made = now - overtaking
+	x.sentAt = now - maxReordering
 	if status.up != 0 {
-		delay = now - status.up - x.transit
-		x.made = now - min(delay, overtaking)
+		delay = now - status.up - x.minTransit
+		x.sentAt = now - min(delay, maxReordering)
 	}
 	x.connected = true
-	x.heard = now
-	x.refused = 0
-	x.direct, x.skew = status, r.date()-delay-status.date
+	x.receivedAt = now
+	x.refusedAt = 0
+	x.received, x.clockOffset = status, r.date()-delay-status.date
 }
 
-// Disconnected says that the stream from a run has ended.
+// Disconnected records that the stream from a run has ended.
 func (r *Register) Disconnected(boot uint64) {
 	if x := r.runs[boot]; x != nil {
-		x.connected, x.lost = false, r.up()
+		x.connected, x.disconnectedAt = false, r.up()
 		r.touch(x)
 	}
 }
 
-// Closed says that the machine of a run has closed a connection in order. That counts only soon after a status, since the run may
+// Closed records that the machine of a run has closed a connection gracefully. That counts only soon after a status, since the run may
 // have gone on deciding behind a broken link.
 func (r *Register) Closed(boot uint64) {
-	if x := r.runs[boot]; x != nil && r.up()-x.heard <= lag {
-		x.closed = r.up()
-		r.witness(x)
+	if x := r.runs[boot]; x != nil && r.up()-x.receivedAt <= crashWindow {
+		x.closedAt = r.up()
+		r.detectCrash(x)
 	}
 }
 
-// Greeted says that a run has responded on a new connection. So it was the run that has closed the last one, and no crash.
+// Greeted records that a run has responded on a new connection. So it was the run that has closed the last one, and no crash.
 func (r *Register) Greeted(boot uint64) {
 	if x := r.runs[boot]; x != nil {
-		x.closed = 0
+		x.closedAt = 0
 	}
 }
 
-// Refused says that the port of a run refuses connections, or that another run responds there.
+// Refused records that the port of a run refuses connections, or that another run responds there.
 func (r *Register) Refused(boot uint64) {
-	if x := r.runs[boot]; x != nil && x.refused == 0 {
-		x.refused = r.up()
-		r.witness(x)
+	if x := r.runs[boot]; x != nil && x.refusedAt == 0 {
+		x.refusedAt = r.up()
+		r.detectCrash(x)
 	}
 }
 
-// witness records a crash, if this node has seen all of it.
-func (r *Register) witness(x *run) {
-	if x.Gone != 0 || x.heard == 0 || x.refused == 0 || x.closed == 0 {
+// detectCrash records a crash, if this node has seen the last status, the close and the refusal in quick succession.
+func (r *Register) detectCrash(x *run) {
+	if x.CrashedAt != 0 || x.receivedAt == 0 || x.refusedAt == 0 || x.closedAt == 0 {
 		return
 	}
-	silence := max(x.refused-x.heard, 0)
-	inSight := x.closed >= x.made && x.refused-max(x.heard, x.closed) <= lag
-	if inSight {
-		x.Gone = max(x.direct.date+silence, x.Seen)
+	silence := max(x.refusedAt-x.receivedAt, 0)
+	closedAfterStatus := x.closedAt >= x.sentAt
+	refusedSoon := x.refusedAt-max(x.receivedAt, x.closedAt) <= crashWindow
+	if closedAfterStatus && refusedSoon {
+		x.CrashedAt = max(x.received.date+silence, x.Seen)
 		r.touch(x)
 	}
 }
 
-// Expose says that a partition of a run was taken over without a complete replica.
+// Expose records that a partition of a run was taken over without a complete replica.
 func (r *Register) Expose(boot uint64) {
 	if x := r.runs[boot]; x != nil && !x.Exposed {
 		x.Exposed = true
@@ -85,14 +86,14 @@ func (r *Register) Expose(boot uint64) {
 	}
 }
 
-// TakeOver says that the status and the disk of this node answer for all replicas that it had of the runs that were gone by a
-// monotonic time.
+// TakeOver makes this node responsible for its replicas of the runs that had disconnected by an uptime. Its own status and disk
+// cover that usage now, so its failure no longer affects the gaps of those runs.
 func (r *Register) TakeOver(by time.Duration) {
 	for _, x := range r.runs {
-		at := slices.Index(x.Backers, r.self.Boot)
-		goneBy := !x.connected && x.lost != 0 && x.lost <= int64(by)
-		if at >= 0 && goneBy && x.reaches(x.direct) {
-			x.Backers = slices.Delete(x.Backers, at, at+1)
+		at := slices.Index(x.Replicas, r.self.Boot)
+		goneBy := !x.connected && x.disconnectedAt != 0 && x.disconnectedAt <= int64(by)
+		if at >= 0 && goneBy && x.isNearEnd(x.received) {
+			x.Replicas = slices.Delete(x.Replicas, at, at+1)
 			r.touch(x)
 		}
 	}
