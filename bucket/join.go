@@ -1,6 +1,7 @@
 package bucket
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"time"
@@ -31,7 +32,12 @@ func (s *Store) Join(partition int, states []State) (inexact int) {
 			continue
 		}
 		s.update(sh, &st, func(b *entry, now calendar.Moment) algo.Change {
+			rule := b.Rule
+			b.PreferBilled(&other, func(version *algo.Cell) algo.Limit { return s.limitInForce(st.Key, version) }, now)
 			c, exact := b.Join(other, now)
+			if b.Rule != rule {
+				c.Scope = algo.AllChanged
+			}
 			if !exact {
 				inexact++
 			}
@@ -39,6 +45,16 @@ func (s *Store) Join(partition int, states []State) (inexact int) {
 		})
 	}
 	return inexact
+}
+
+// limitInForce returns the limit that a version of a bucket would get with its next check: see FollowEdits.
+func (s *Store) limitInForce(key string, b *algo.Cell) algo.Limit {
+	r := b.Rule.Value()
+	t := Take{Name: r.Name, Key: key, Limit: Limit(r.Limit), Version: r.Version}
+	if current := cmp.Or(s.parent, s).currentLimit.Load(); current != nil {
+		(*current)(&t)
+	}
+	return algo.Limit(t.Limit)
 }
 
 // update calls f to change the bucket with the name and key of st. If there is none, it first inserts a full one.

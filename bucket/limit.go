@@ -141,3 +141,7 @@ func (l Limit) WithOptions(o Options) (Limit, error) {
 
 // WithoutLockout returns the limit without Options.Lockout, so that a denial does not block the key's later checks.
 func (l Limit) WithoutLockout() Limit { return Limit(algo.Limit(l).WithoutLockout()) }
+
+// Preserves reports whether a bucket of the quota billed loses no usage by adopting l: both have the same periods, apart
+// from billing days, and l keeps them at least as long.
+func (l Limit) Preserves(billed Limit) bool { return algo.Limit(l).Preserves(algo.Limit(billed)) }

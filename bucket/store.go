@@ -50,7 +50,8 @@ type Store struct {
 	shards       []shard
 	writers      *writers
 	strays       *strayLimiter
-	currentLimit atomic.Pointer[func(*Take)] // looks up the current limit of a key: see FollowEdits
+	currentLimit atomic.Pointer[func(*Take)]            // looks up the current limit of a key: see FollowEdits
+	isAtRisk     atomic.Pointer[func(name string) bool] // see SpareUsage
 	divider      atomic.Pointer[Divider]
 
 	elastic     bool

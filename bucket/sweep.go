@@ -80,6 +80,10 @@ func (s *Store) sweepShard(partition int) int {
 // sweep would expire an idle key's usage under the old limit, even if the new one has a longer period.
 func (s *Store) FollowEdits(current func(*Take)) { s.currentLimit.Store(&current) }
 
+// SpareUsage registers a function that reports whether the current limit of a name would lose billed usage. The sweep then
+// leaves idle buckets as they are, so that the edit can be undone. It is called while a partition is locked.
+func (s *Store) SpareUsage(isAtRisk func(name string) bool) { s.isAtRisk.Store(&isAtRisk) }
+
 // followEdit gives the bucket at position i its current limit, if that saves its usage from expiry or eviction.
 // Unbilled caches the last quota for which no edit has turned on Billing.Keep, which saves the lookup for most buckets.
 func (s *shard) followEdit(i int, current func(*Take), unbilled *unique.Handle[algo.Rule], now calendar.Moment) {
@@ -93,6 +97,11 @@ func (s *shard) followEdit(i int, current func(*Take), unbilled *unique.Handle[a
 	current(&t)
 	if !expires && !algo.Limit(t.Limit).KeepsUsage() {
 		*unbilled = b.Rule
+		return
+	}
+	own, isAtRisk := b.Rule.Value().Limit, s.account.store.isAtRisk.Load()
+	mayLoseUsage := own.KeepsUsage() && !t.Limit.Preserves(Limit(own))
+	if mayLoseUsage && isAtRisk != nil && (*isAtRisk)(t.Name) {
 		return
 	}
 	s.transform(i, now, func(b *entry, now calendar.Moment) algo.Change { return b.Prolong(t.request(), now) })

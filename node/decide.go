@@ -137,7 +137,13 @@ func (n *Node) resolve(b *batch, i int, t *bucket.Take) *limits.Rule {
 		rule, isHidden = b.useHiddenRule(i, name, rule)
 	}
 	t.Lease, a.Err = leaseFor(c, rule)
-	if a.Err != nil || answerWithoutBucket(a, c, rule) {
+	if a.Err != nil {
+		return nil
+	}
+	if answerWithoutBucket(a, c, rule) {
+		if c.Cost > 0 && !c.Inline && (a.Allowed || a.Shadow) {
+			n.witness(b.limits, name, false)
+		}
 		return nil
 	}
 
@@ -147,6 +153,10 @@ func (n *Node) resolve(b *batch, i int, t *bucket.Take) *limits.Rule {
 	n.fillTake(t, c, rule, choice, isHidden)
 	if c.Cost == bucket.Unlock {
 		t.Cost = unlockCost(rule.Limit, n.pauseObstacle() == nil) // not a.CanPause: a pause outlasts the removal of max_pause
+	}
+	hasEarlierTerms := isHidden && b.limits.Hidden(name) != nil
+	if !c.Inline && !hasEarlierTerms && t.Op() != bucket.OpPeek {
+		n.witness(b.limits, name, true)
 	}
 	return rule
 }

@@ -53,6 +53,13 @@ func (n *Node) applyPolicies(ctx context.Context, b *batch, g *group, positions 
 		n.decideInRedis(ctx, forRedis, deadline)
 	}
 	n.cancelDenied(b, g, revocable)
+	for _, i := range positions {
+		t, a := &g.takes[i], &b.answers[g.positions[i]]
+		isOwed := keepsUsage(t.Limit) || t.Op() != bucket.OpTake
+		if a.Allowed && t.Limit.IsQuota() && !isOwed {
+			n.witness(b.limits, t.Name, false)
+		}
+	}
 }
 
 // applyAllPolicies answers all takes of a batch by their failure policies, without calling any owner.

@@ -100,7 +100,11 @@ func (n *Node) send(ctx context.Context, timeout time.Duration, g *group) {
 // takeFromOwnStore applies takes to this node's own store. If the store does not own a partition, it reports that to
 // Holders, so that this node takes ownership at once if it is the intended owner.
 func (n *Node) takeFromOwnStore(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+	set := n.limits.Load()
 	for i := range takes {
+		if set.Protect(&takes[i]) {
+			adaptToLimitKind(&takes[i])
+		}
 		if takes[i].Age > 0 {
 			takes[i].Timeout = n.config.Budget // a late operation may have been in transit for the sender's timeout, which equals this node's
 		}

@@ -89,6 +89,7 @@ type Config struct {
 	Redis   Store   // the store for the failure policy "redis"; nil if this node has none
 
 	Observer Observer // receives the node's answers; may be nil
+	Witness  Witness  // default: Holders, if that is a Witness
 
 	Limits       *limits.Set   // the limits that apply until SetLimits is called; default: limits.Default
 	InlinePolicy limits.Policy // the failure policy for inline limits, which a check carries itself
@@ -158,6 +159,9 @@ func New(c Config) *Node {
 	}
 	if n.owners == nil {
 		n.owners = sharedStoreOwners{c.Boot}
+	}
+	if c.Witness == nil {
+		n.config.Witness, _ = c.Holders.(Witness)
 	}
 	n.replicas, _ = c.Holders.(replicaFinder)
 	n.thresholds, _ = c.Observer.(thresholdObserver)

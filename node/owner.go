@@ -22,7 +22,9 @@ func (n *Node) Take(ctx context.Context, takes []bucket.Take, outs []bucket.Outc
 		if !t.Colocated {
 			t.Partition = ring.Partition(t.Name, t.Key)
 		}
-		applyOwnRule(set.Set, t)
+		if applyOwnRule(set.Set, t) && t.Op() != bucket.OpPeek {
+			n.witness(set, t.Name, true)
+		}
 	}
 	for len(takes) > 0 {
 		done := sameHandlerPrefix(takes)
@@ -88,16 +90,21 @@ func (n *Node) takeOwned(ctx context.Context, takes []bucket.Take, outs []bucket
 	}
 }
 
-// applyOwnRule replaces the limit in a forwarded take with this node's rule for it, unless the sender's is newer.
+// applyOwnRule replaces the limit in a forwarded take with this node's rule for it, unless the sender's is newer and
+// loses no protected usage. It reports whether it has.
 //
 // The sender may not know the latest edit of the limit yet. Limits that were read from files all have the same version,
 // and may differ while a new file is rolled out node by node. The owner's limit applies then. If the owner's rule needs
 // no bucket, the take keeps the limit that was sent, so that the bucket still knows the key's usage when the rule needs
 // a bucket again.
-func applyOwnRule(set *limits.Set, t *bucket.Take) {
+func applyOwnRule(set *limits.Set, t *bucket.Take) bool {
+	if set.Protect(t) {
+		adaptToLimitKind(t)
+		return true
+	}
 	r := set.Resolve(t.Name, t.Key)
 	if r == nil {
-		return
+		return false
 	}
 	var chosen limits.Rule
 	var choice limits.Choice
@@ -116,7 +123,9 @@ func applyOwnRule(set *limits.Set, t *bucket.Take) {
 	default:
 		r.Apply(t, choice)
 		adaptToLimitKind(t)
+		return true
 	}
+	return false
 }
 
 // couldBeDeniedBy reports whether applying a rule to a forwarded take could cause a denial that the sender does not expect.

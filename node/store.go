@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/limits"
 )
 
 // A Store keeps buckets and applies takes to them: outs[i] is the outcome of takes[i]. A take is one operation on a
@@ -43,5 +44,18 @@ func (m memoryStore) Take(_ context.Context, takes []bucket.Take, outs []bucket.
 		if outs[i].Err != nil && outs[i].Err != bucket.ErrFull {
 			refused = append(refused, i)
 		}
+	}
+}
+
+// A Witness records under which limits checks are decided, so that usage reports know what edits have done.
+type Witness interface {
+	// Checked is called before a check changes a bucket of the named limit. It is called with counted set to false if a check is
+	// allowed that no bucket will have. It must not block.
+	Checked(set *limits.Set, name string, counted bool)
+}
+
+func (n *Node) witness(set *countedLimits, name string, counted bool) {
+	if n.config.Witness != nil {
+		n.config.Witness.Checked(set.Set, name, counted)
 	}
 }

@@ -21,14 +21,19 @@ func (r *Registry) Preview(file []byte, prune bool) ([]Change, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.mu.Lock()
-	current := r.set
-	edits, err := r.prepare(FromCommand, "", editsToApply(wanted, current, prune))
-	r.mu.Unlock()
+	var current *Set
+	var edits []Entry
+	err = r.withCurrentUsage(func(r *Registry) (err error) {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		current = r.set
+		edits, err = r.prepare(FromCommand, "", editsToApply(wanted, current, prune))
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
-	next, compared := current.With(edits), map[string]bool{}
+	next, compared := current.with(edits, nil), map[string]bool{}
 	findNext := next.viewFinder()
 	var changes []Change
 	for i := range edits {

@@ -125,8 +125,8 @@ func (p *parser) checkColocations() {
 	}
 }
 
-// checkColocations returns an error if the proposed edits would move billed usage, or add a fault to the field
-// colocate_with of any limit. A fault that exists already does not stop other edits.
+// checkColocations returns an error if the proposed edits would add a fault to the field colocate_with of any limit.
+// A fault that exists already does not stop other edits.
 func (s *Set) checkColocations(proposed []Entry) error {
 	edited := map[string]*Terms{} // nil for a limit that is deleted
 	var names []string
@@ -164,8 +164,17 @@ func (s *Set) checkColocations(proposed []Entry) error {
 			return fmt.Errorf("limit %q is colocated with %q, which this edit would make invalid: %s", name, with, fault)
 		}
 	}
-	for _, name := range names {
-		if err := checkBilledUsageStays(name, before(name), after(name)); err != nil {
+	return nil
+}
+
+// checkMoves returns an error if the proposed edits would move billed usage that they do not discard. Unlike the rules of
+// protection.go, this one applies on every node. The caller holds the lock.
+func (r *Registry) checkMoves(proposed []Entry) error {
+	for _, e := range withoutOverrides(proposed) {
+		if e.Deleted || r.usage.onDiscard != nil {
+			continue
+		}
+		if err := checkBilledUsageStays(e.Limit, r.set.definition(e.Limit), &e.Terms); err != nil {
 			return err
 		}
 	}

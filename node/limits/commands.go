@@ -213,14 +213,15 @@ func (r *Registry) command(by string, scope ID, entries func(current *Set) ([]En
 			return err
 		}
 	}
-	return r.edit(FromCommand, by, func(current *Set) ([]Entry, error) {
+	checked := func(current *Set) ([]Entry, error) {
 		if r.precondition != nil {
 			if err := r.precondition(current); err != nil {
 				return nil, err
 			}
 		}
 		return entries(current)
-	})
+	}
+	return r.withCurrentUsage(func(r *Registry) error { return r.edit(FromCommand, by, checked) })
 }
 
 // PatchOverride changes only the fields of an override that the body names, as [Spec.Amend] describes. A null value
@@ -324,6 +325,8 @@ func editsToApply(wanted, current *Set, prune bool) (entries []Entry) {
 		old, is := current.Find(e.ID), e.unexpired(current.Now())
 		isWanted := e.Origin != FromNobody || prune // only prune resets the limit named default if the file lacks it
 		switch {
+		case current.isRefused(e.ID) && isWanted:
+			entries = append(entries, *e)
 		case old != nil && old.Terms == e.Terms:
 		case is == nil && old != nil:
 			entries = append(entries, deletions(current, e.ID)...)

@@ -44,6 +44,8 @@
 //	  commands.go     edits from the admin API and the CLI
 //	  reload.go       edits from a changed limits file
 //	  guard.go        the safety checks that every edit must pass
+//	  billed.go       which changes lose billed usage
+//	  protection.go   refusing those, and pinning the limits that have such usage
 //	  changes.go      before-and-after views, for dry runs and the audit log
 //	  sync.go         replication of edits
 //	  isolation.go    edits made before a node reaches its cluster

@@ -53,7 +53,7 @@ func (r *Registry) refuseProvisionalPeriods(proposed []Entry) error {
 	if !r.Isolated() {
 		return nil
 	}
-	after := r.set.With(proposed)
+	after := r.set.with(proposed, nil)
 	for i := range proposed {
 		e := &proposed[i]
 		was, is := r.set.Resolve(e.Limit, e.Key), after.Resolve(e.Limit, e.Key)

@@ -40,6 +40,9 @@ func (r *Registry) Restore(j Journals, onError func(error)) error {
 	if err != nil {
 		return fmt.Errorf("read limits file of the last run: %w", err)
 	}
+	if err := r.checkChangedFile(before, edits); err != nil {
+		r.refuseFile(err, fileOf(before, r.config.OnFailure))
+	}
 	if len(edits) > 0 {
 		r.install(edits)
 	}

@@ -43,6 +43,10 @@ type RegistryConfig struct {
 	Logger *slog.Logger
 	// InRedis says that the node runs in Redis mode. Fields that only work in cluster mode then cause warnings.
 	InRedis bool
+	// Usage says which limits have billed usage, and may be nil. With ProtectUsage, edits and limits files that would lose
+	// it are refused.
+	Usage        BilledUsage
+	ProtectUsage bool
 }
 
 // A Registry holds this node's copy of the cluster's limits. It applies commands and file reloads, and merges the edits
@@ -51,6 +55,7 @@ type Registry struct {
 	*registryState
 	observe      func([]Change)   // may be nil; see Observed
 	precondition func(*Set) error // may be nil; see If
+	usage        usagePolicy
 }
 
 // registryState is the state that a Registry shares with the views that Observed and If return.
@@ -67,6 +72,9 @@ type registryState struct {
 	needs         int    // protocol version that all members must support to understand the edits
 
 	provisional provisional
+
+	followsUsage bool  // limits are pinned: see FollowUsage
+	fileRefusal  error // why the limits file was replaced at startup; nil once a reload has succeeded
 
 	journals       Journals       // zero until Restore is called
 	compactedSize  int64          // size of the journal of edits after its last rewrite
@@ -116,7 +124,7 @@ func NewRegistry(c RegistryConfig) *Registry {
 			}
 		}
 	}
-	return &Registry{registryState: &registryState{
+	return &Registry{usage: usagePolicy{protects: c.ProtectUsage}, registryState: &registryState{
 		config: c, set: set, file: c.Read, peerFileEdits: map[ID][]Terms{}, needs: protocol.Rates, started: time.Now().Unix(),
 	}}
 }
@@ -141,6 +149,7 @@ func (r *Registry) edit(origin, by string, entries func(current *Set) ([]Entry, 
 		r.observe(changesBy(proposed, before, after))
 	}
 	if len(proposed) > 0 {
+		r.publishDiscards()
 		r.config.Tell(after.messages(slices.Values(proposed)))
 	}
 	return nil
@@ -163,6 +172,7 @@ func (r *Registry) record(origin, by string, entries func(current *Set) ([]Entry
 	if isolated {
 		r.recordUndo(proposed)
 	}
+	r.discardUsage(proposed, proposed[0].By)
 	r.install(proposed)
 	for i := range proposed {
 		if e := &proposed[i]; e.Key == "" {
@@ -176,7 +186,8 @@ func (r *Registry) record(origin, by string, entries func(current *Set) ([]Entry
 // It does not change the registry. The caller holds the lock.
 func (r *Registry) prepare(origin, by string, proposed []Entry) ([]Entry, error) {
 	proposed = append(proposed, leftoverDeletions(r.set, proposed)...)
-	if err := cmp.Or(r.checkMembersSupport(proposed), r.set.checkEdits(proposed, origin)); err != nil || len(proposed) == 0 {
+	err := cmp.Or(r.checkMembersSupport(proposed), r.checkBilledUsage(proposed, origin), r.set.checkEdits(proposed, origin), r.checkMoves(proposed))
+	if err != nil || len(proposed) == 0 {
 		return nil, err
 	}
 	if origin == FromCommand {
@@ -251,7 +262,7 @@ func (r *Registry) install(entries []Entry) {
 	}
 	r.warnOfDeletions(entries)
 	before := r.set
-	r.publish(r.set.With(entries))
+	r.publish(r.set.with(entries, r.pins()))
 	// When a limit begins to hash its keys (`secret: true`), the journal must be rewritten to remove its plaintext
 	// keys.
 	r.needsRewrite = r.needsRewrite || slices.ContainsFunc(entries, before.becomesSecret)
@@ -266,6 +277,7 @@ func (r *Registry) install(entries []Entry) {
 // publish makes s the current set, and passes it and the protocol version that it needs to the callbacks. The caller
 // holds the lock.
 func (r *Registry) publish(s *Set) {
+	r.logRefusals(s)
 	r.set = s
 	if version := s.needs(true); version != r.needs {
 		r.needs = version

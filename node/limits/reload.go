@@ -3,6 +3,7 @@ package limits
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -26,6 +27,10 @@ func (r *Registry) Reload(file *Set) {
 
 // TryReload is like Reload, but returns the error instead of logging it. If the file is rejected, nothing changes.
 func (r *Registry) TryReload(file *Set) error {
+	return r.withCurrentUsage(func(r *Registry) error { return r.reload(file) })
+}
+
+func (r *Registry) reload(file *Set) error {
 	var before *Set
 	var spared []Entry
 	var peerEdits map[ID][]Terms
@@ -43,8 +48,12 @@ func (r *Registry) TryReload(file *Set) error {
 		r.file = before
 		maps.Copy(peerEdits, r.peerFileEdits)
 		r.peerFileEdits = peerEdits
+		if _, hasRemedy := errors.AsType[*BilledUsageError](err); hasRemedy {
+			return err
+		}
 		return fmt.Errorf("%w. After you have corrected this, change the file again or run tokenring limits apply", err)
 	}
+	r.fileRefusal = nil
 	r.warnOfSpared(spared)
 	if err := r.saveFile(); err != nil {
 		r.onError(err)
@@ -139,7 +148,7 @@ func (r *Registry) fileEdits(from *Set, changes []Entry) (edits, spared []Entry)
 			plan.restoreCommand(&c, command)
 		case c.yieldsToCommand(r.set):
 			plan.keepCommand(&c)
-		case c.deletesNothing(), c.isAlreadyApplied(inForce(change.ID)):
+		case c.deletesNothing(), c.isAlreadyApplied(inForce(change.ID)) && !r.set.isRefused(change.ID):
 			// The change of the file has no effect, so no edit is needed.
 		default:
 			plan.apply(&c)

@@ -18,16 +18,19 @@ type Set struct {
 	warnings  []Fault
 	saved     bool // the set was restored by FromRecords, so a newer limits file may exist
 	inRedis   bool // see RegistryConfig.InRedis
+	// pins has the definitions under which protected usage was billed: see protection.go.
+	pins map[string]Terms
 }
 
 // A limit has everything that is stored under one limit name: its definition, overrides, bans and grants, and their
 // indexes.
 type limit struct {
-	entry           Entry
-	clock           clock    // copy of Set.clock
-	rule            *Rule    // nil if the limit is deleted or was never defined
-	catalog         *catalog // plans, billing and thresholds; nil if the limit has none
-	lastWithBuckets *Entry   // the last definition that neither allowed nor denied everything, or nil; see Set.Hidden
+	entry           Entry         // the definition in force
+	refused         *refusedEntry // nil unless the newest definition would lose billed usage
+	clock           clock         // copy of Set.clock
+	rule            *Rule         // nil if the limit is deleted or was never defined
+	catalog         *catalog      // plans, billing and thresholds; nil if the limit has none
+	lastWithBuckets *Entry        // the last definition that neither allowed nor denied everything, or nil; see Set.Hidden
 	overrides       overrideTable
 	layers          *layers  // bans, grants and temporary overrides; nil if there are none
 	expires         int64    // lower bound for the next expiry of a command's override, in Unix nanoseconds; 0 if none
@@ -62,20 +65,34 @@ func (s *Set) Warnings() []Fault { return s.warnings }
 
 // With returns a new set that also has the given entries, except those that are older than the ones in s. Both sets
 // share everything that does not change.
-func (s *Set) With(entries []Entry) *Set {
-	next := &Set{onFailure: s.onFailure, clock: s.clock, inRedis: s.inRedis, limits: maps.Clone(s.limits)}
+func (s *Set) With(entries []Entry) *Set { return s.with(entries, s.pins) }
+
+// with is like With, and also replaces the pins.
+func (s *Set) with(entries []Entry, pins map[string]Terms) *Set {
+	next := &Set{onFailure: s.onFailure, clock: s.clock, inRedis: s.inRedis, limits: maps.Clone(s.limits), pins: pins}
 	changed := map[string][]string{} // changed keys of each limit; "" stands for the limit itself
+	writable := func(name string) *limit {
+		if _, ours := changed[name]; !ours {
+			next.limits[name] = next.limits[name].clone()
+			next.limits[name].clock = s.clock
+			changed[name] = nil
+		}
+		return next.limits[name]
+	}
 	for i := range entries {
 		e := &entries[i]
-		if _, ours := changed[e.Limit]; !ours {
-			next.limits[e.Limit] = next.limits[e.Limit].clone()
-			next.limits[e.Limit].clock = s.clock
-			changed[e.Limit] = nil
-		}
-		if l := next.limits[e.Limit]; e.layer() != "" {
+		if l := writable(e.Limit); e.layer() != "" {
 			l.putLayer(*e, s.onFailure)
 		} else if l.put(e) {
 			changed[e.Limit] = append(changed[e.Limit], e.Key)
+		}
+	}
+	for _, pinned := range []map[string]Terms{s.pins, pins} {
+		for name := range pinned {
+			isAffected := pins[name] != s.pins[name] || slices.Contains(changed[name], "")
+			if isAffected && writable(name).pin(name, pins[name]) {
+				changed[name] = append(changed[name], "")
+			}
 		}
 	}
 	for name, keys := range changed {
@@ -106,11 +123,12 @@ func (l *limit) clone() *limit {
 func (l *limit) put(e *Entry) bool {
 	if e.Key == "" {
 		l.trackLastWithBuckets(e)
-		if l.entry.Limit != "" && !e.replaces(&l.entry) {
+		old := l.written()
+		if old.Limit != "" && !e.replaces(old) {
 			return false
 		}
-		l.digest ^= l.entry.hash() ^ e.hash()
-		l.entry = *e
+		l.digest ^= old.hash() ^ e.hash()
+		l.entry, l.refused = *e, nil
 		return true
 	}
 	old := l.overrides.get(e.Key)
@@ -140,7 +158,7 @@ func (l *limit) account(o *override, n int) {
 func (l *limit) build(before *Set, changed []string) {
 	if slices.Contains(changed, "") {
 		l.rule, l.catalog = nil, l.entry.catalog()
-		if !l.entry.Deleted {
+		if l.entry.Limit != "" && !l.entry.Deleted {
 			l.rule = l.entry.ruleFor(&l.entry, l.catalog, before.onFailure)
 			l.rule.keepSince(before.Resolve(l.entry.Limit, ""))
 		}
@@ -175,6 +193,9 @@ func (l *limit) build(before *Set, changed []string) {
 // isActive reports whether an override of the limit applies, ignoring its expiry. It does not if it was deleted, if
 // another spelling or the digest of its key has a newer override, or if the limit has since changed its kind.
 func (l *limit) isActive(e *Entry) bool {
+	if l.refused != nil && e.sharesPeriodOf(&l.entry.Terms) != nil { // it belongs to the refused definition
+		return false
+	}
 	return !e.Deleted && !l.superseded[e.Key] && e.fits(&l.entry.Terms)
 }
 
@@ -296,10 +317,10 @@ func (s *Set) lastWritten(id ID) *Entry {
 			return &o.entry
 		}
 		return nil
-	case l.entry.Limit == "":
+	case l.written().Limit == "":
 		return nil
 	}
-	return &l.entry
+	return l.written()
 }
 
 // stored returns the limit or the override with this ID as it was written, or nil. It skips an override that is deleted,
@@ -307,6 +328,9 @@ func (s *Set) lastWritten(id ID) *Entry {
 // override, and never the temporary override that a command has put on top of one.
 func (s *Set) stored(id ID) *Entry {
 	e, l := s.lastWritten(id), s.limits[id.Limit]
+	if s.isRefused(id) {
+		e = &l.entry
+	}
 	if e == nil || l.rule == nil || !l.isActive(e) {
 		return nil
 	}

@@ -248,7 +248,7 @@ const shards = 256
 func (s *Set) hashedEdits(layered bool) iter.Seq2[uint64, *Entry] {
 	return func(yield func(uint64, *Entry) bool) {
 		for _, l := range s.limits {
-			if l.entry.Version > 0 && !yield(l.entry.hash(), &l.entry) {
+			if e := l.written(); e.Version > 0 && !yield(e.hash(), e) {
 				return
 			}
 			for _, o := range l.overrides.all {

@@ -258,16 +258,9 @@ func (s *Spec) EditWarnings(before *Spec) (all []Fault) {
 	if before.Quota == nil {
 		return all
 	}
-	switch billed := before.KeepUsage != nil; {
-	case !billed:
-	case s.Quota == nil:
-		all = append(all, Fault{Field: "quota", Message: "the limit no longer counts usage for invoices, and reports of this period will be incomplete: " +
-			"if that is a mistake, set " + *before.Quota + " and keep_usage again at once"})
-	case s.KeepUsage == nil:
-		all = append(all, Fault{Field: "keep_usage", Message: "the usage of the previous period is being discarded: if that is a mistake, set it again at once"})
-	case periodLength(*s.Quota) != periodLength(*before.Quota): // 1000/m (minute) is easily typed instead of 1000/month
-		all = append(all, Fault{Field: "quota", Message: "the period has changed, so the usage counted so far is reset when the new period ends: " +
-			"if that is a mistake, set " + *before.Quota + " again at once"})
+	if field := before.billing().Conflict(s.billing()); before.KeepUsage != nil && (field == "quota" || field == "keep_usage") {
+		all = append(all, Fault{Field: field, Message: "any usage that was billed so far is at risk: if this edit is a mistake, undo it at once. " +
+			"tokenring gaps lists the loss, and --protect-usage prevents it"})
 	}
 	if s.endsPeriodOf(before, time.Now()) {
 		all = append(all, Fault{Field: "timezone", Message: "is already in the next period, so the current one ends with this edit: keys get their " +
@@ -277,10 +270,19 @@ func (s *Spec) EditWarnings(before *Spec) (all []Fault) {
 	case before.Secret && !s.Secret:
 		all = append(all, Fault{Field: "secret", Message: "what each key has used under its digest no longer counts against its quota"})
 	case s.Secret && !before.Secret:
-		all = append(all, Fault{Field: "secret", Message: "each key starts again with its full quota, and usage reports leave out what it has used " +
-			"so far: to export that, turn secret off for a moment"})
+		all = append(all, Fault{Field: "secret", Message: "each key starts again with its full quota, and usage reports leave out what it has used so far"})
 	}
 	return all
+}
+
+// billing returns the period and the keep_usage of a limit, without its other settings.
+func (s *Spec) billing() Billing {
+	b := (&Terms{Quota: *cmp.Or(s.Quota, new(""))}).Billing()
+	if s.KeepUsage != nil {
+		keep, _ := parseKeep(*s.KeepUsage) // 0 if it is invalid
+		b.Quota = withBilling(b.Quota, bucket.Billing{Keep: keep})
+	}
+	return b
 }
 
 // endsPeriodOf reports whether changing a quota's time zone from that of before to that of s ends the current period of

@@ -447,20 +447,28 @@ func Peek(ctx context.Context, c Config) ([]Member, error) {
 	if err != nil {
 		return nil, fmt.Errorf("start gossip: %w", errors.Join(err, transport.Shutdown()))
 	}
-	defer list.Shutdown()
-
-	errs := make([]error, len(c.Seeds))
-	inParallel(len(c.Seeds), func(i int) {
-		addrs, err := resolve(ctx, c.Seeds[i])
-		failures := make([]error, len(addrs))
-		inParallel(len(addrs), func(j int) {
-			if _, err := list.Join(addrs[j : j+1]); err != nil {
-				failures[j] = explainJoinError(err, addrs[j])
-			}
+	done := make(chan error, 1)
+	go func() { // memberlist cannot cancel a join
+		defer list.Shutdown()
+		errs := make([]error, len(c.Seeds))
+		inParallel(len(c.Seeds), func(i int) {
+			addrs, err := resolve(ctx, c.Seeds[i])
+			failures := make([]error, len(addrs))
+			inParallel(len(addrs), func(j int) {
+				if _, err := list.Join(addrs[j : j+1]); err != nil {
+					failures[j] = explainJoinError(err, addrs[j])
+				}
+			})
+			errs[i] = errors.Join(append(failures, err)...)
 		})
-		errs[i] = errors.Join(append(failures, err)...)
-	})
-	return collector.result(errors.Join(errs...))
+		done <- errors.Join(errs...)
+	}()
+	select {
+	case err = <-done:
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	return collector.result(err)
 }
 
 // A peekDelegate collects the members that the seeds list in response to [Peek]. It keeps memberlist from adding any

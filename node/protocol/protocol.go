@@ -97,4 +97,6 @@ const (
 	Pauses = v7
 	// Cancellations lets a node cancel a take from a quota that got no response.
 	Cancellations = v7
+	// LimitsFiles lets a starting node request the limits file of a member.
+	LimitsFiles = v7
 )

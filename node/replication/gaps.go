@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tokenring/tokenring/node/internal/billing"
 	"github.com/tokenring/tokenring/node/internal/gaps"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/ownership"
@@ -25,8 +26,30 @@ type SharedGaps = gaps.Shared
 // NewSharedGaps returns the SharedGaps of a node that starts now. boot is the number of this incarnation of the node.
 func NewSharedGaps(id string, boot uint64) *SharedGaps { return gaps.NewShared(id, boot, time.Now) }
 
-// OnLimits must be called with each new set of limits. Polling Config.Limits could miss a set that is soon replaced,
-// and even such a set can discard usage.
+// The record of the terms under which quotas have counted usage. It connects the parts of a node, and its methods are not
+// meant for other programs.
+type (
+	BillingBook      = billing.Book
+	BillingHooks     = billing.Hooks
+	BillingHistories = billing.Histories
+)
+
+// Billing returns the record of the terms under which quotas have counted usage.
+func (k *Keeper) Billing() *BillingBook { return k.accountant.quotas.book }
+
+// Checked implements node.Witness.
+func (k *Keeper) Checked(set *limits.Set, name string, counted bool) {
+	k.Billing().Checked(set, name, counted)
+}
+
+// CountedSince returns the time at which the records of this cluster begin, in Unix nanoseconds.
+func (k *Keeper) CountedSince() int64 {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.accountant.register.CountedSince()
+}
+
+// OnLimits must be called with each new set of limits, so that edits are dated exactly.
 func (k *Keeper) OnLimits(set *limits.Set) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -71,25 +94,33 @@ func (k *Keeper) Gaps(ctx context.Context, s usage.Scope) []usage.Interval {
 	return register.Gaps(q)
 }
 
-// AcceptGap records that an operator accepts the gap with the given id: see [usage.Config]. It saves the acceptance, if
-// the node has a disk, and then waits up to a second for the other nodes to acknowledge it.
+// AcceptGap records that an operator accepts the gap with the given id: see [usage.Config]. It then calls PublishGaps.
 func (k *Keeper) AcceptGap(ctx context.Context, id string, a usage.Acceptance) (usage.Interval, error) {
 	k.mu.Lock()
 	k.accountant.updateStatus()
 	gap, err := k.accountant.register.Accept(id, a.By, a.Reason)
+	k.mu.Unlock()
 	if err != nil {
-		k.mu.Unlock()
 		return gap, err
 	}
+	if err := k.PublishGaps(ctx); err != nil {
+		return gap, fmt.Errorf("%w: %w", usage.ErrNotSaved, err)
+	}
+	return gap, nil
+}
+
+// PublishGaps saves the register, if the node has a disk, and waits up to a second for the other nodes to acknowledge it.
+func (k *Keeper) PublishGaps(ctx context.Context) error {
+	k.mu.Lock()
 	sent := k.broadcast(ownership.Beat{}) // every message carries the changes of the register
 	k.mu.Unlock()
 	if k.config.Disk != nil {
 		if _, err := k.SaveChanges(); err != nil {
-			return gap, fmt.Errorf("%w: %w", usage.ErrNotSaved, err)
+			return err
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	_ = sent.wait(ctx) // a node that misses it gets it with a later heartbeat
-	return gap, nil
+	return nil
 }

@@ -109,6 +109,7 @@ func (k *Keeper) listen(h *hearing, in Incoming) error {
 			if !k.deal(h, r.note) {
 				return errCut
 			}
+			k.Billing().Enforce() // the first message of a stream has the whole book, and no bucket
 			if err := in.Ack(k.acknowledgement(h, count, r.note)); err != nil {
 				return err
 			}

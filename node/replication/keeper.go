@@ -12,6 +12,7 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/datadir"
+	"github.com/tokenring/tokenring/node/internal/billing"
 	"github.com/tokenring/tokenring/node/internal/gaps"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/members"
@@ -138,10 +139,13 @@ func New(c Config) *Keeper {
 		outgoing: k.boxes, incoming: k.hearings, hasZone: c.Zone != "", now: k.now,
 	}
 	register := gaps.New(c.ID, c.Boot, k.daytime.date, k.now)
+	book := billing.New(c.Limits, k.buckets.Clock().Now)
+	register.Carry(book)
+	k.buckets.SpareUsage(book.IsAtRisk)
 	k.accountant = &gapAccountant{
 		lock: &k.mu, now: k.now, daytime: k.daytime, cluster: k.machine, inventory: k.inventory, older: &k.older,
 		buckets: k.buckets, currentLimits: c.Limits, unbilled: c.Unbilled, savesToDisk: c.Keeps,
-		register: register, quotas: quotaTracker{register: register, buckets: k.buckets},
+		register: register, quotas: quotaTracker{register: register, book: book, buckets: k.buckets, cluster: k.machine},
 		dropped: map[bucket.Omission]bucket.Omission{},
 	}
 	k.persister = &persister{

@@ -61,6 +61,11 @@ func (p *persister) restorePartition(saved *datadir.Partition) {
 	if len(saved.Buckets) > 0 {
 		p.accountant.register.CountedAt(saved.Saved)
 	}
+	for i := range saved.Buckets {
+		if b := &saved.Buckets[i]; b.Limit.IsQuota() {
+			p.accountant.quotas.book.Restored(b.Name)
+		}
+	}
 	p.restoreOwnership(saved)
 	mayHaveDuplicates := mayRepeatBuckets(saved)
 	labelUnknownWriters(saved, p.buckets.Clock())

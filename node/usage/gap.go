@@ -63,9 +63,12 @@ func notKept() Gap {
 }
 
 func hidden() Gap {
-	return Gap{Reason: NotKept, Message: "usage from before the limit became secret is left out, since its keys are credentials: to export it, turn secret off for a moment"}
+	return Gap{Reason: NotKept, Message: "usage from before the limit became secret is left out, since its keys are credentials"}
 }
 
 func moved() Gap {
 	return Gap{Reason: NotKept, Message: "usage from before an edit of colocate_with is left out, since the limit's buckets have moved"}
 }
+
+// isStray reports whether a gap is for buckets that an edit has left behind.
+func isStray(g Gap) bool { return g == hidden() || g == moved() }

@@ -103,7 +103,7 @@ var explanations = map[Reason]explanation{
 	Full: {"was not counted, for lack of room for new keys: raise --max-keys or --max-memory",
 		"Raise --max-keys or --max-memory, and accept the gap."},
 	NotKept: {"was not kept, since keep_usage had passed or was not set on every node, a clock was wrong, or an edit changed the limit's kind, period, secret or colocate_with",
-		"Set keep_usage on every node, and accept the gap."},
+		"Give all nodes the intended limit, with keep_usage, and accept the gap. --protect-usage refuses such edits."},
 	Pending: {"has yet to reach its owner: export again",
 		"Repair the network between the node and the others. The gap closes once the usage has arrived. " +
 			"If another node hangs or is gone for good, make sure that its process has ended, and then restart it or accept that node's gap."},

@@ -57,31 +57,36 @@ func (l *Lister) index() *quotaIndex {
 	return x
 }
 
-// OpenGaps returns the open gaps of all limits, the oldest first. With await it first waits for news, as a report does.
+// OpenGaps returns the open gaps of all billed quotas, the oldest first. With await it first waits for news, as a report does.
 func (l *Lister) OpenGaps(ctx context.Context, await bool) []OpenGap {
 	if l.config.Gaps == nil {
 		return nil
 	}
-	var ofAll, ofBilled []Interval
+	var ofAll []Interval
 	if await {
 		news := l.config.Gaps(ctx, Scope{Await: true})
-		ofAll, ofBilled = unreadAmong(news), unheardAmong(news)
+		ofAll = slices.Concat(unreadAmong(news), unheardAmong(news))
 	}
 	if c, ok := l.config.Source.(*cluster); ok && c.Reader.config.BelowMinNodes() {
 		ofAll = append(ofAll, Interval{Reason: BelowMinNodes, Node: c.ID, ID: string(BelowMinNodes)})
 	}
 	x, now, open := l.index(), l.config.Now(), map[string]*OpenGap{}
 	for _, name := range slices.Sorted(maps.Keys(x.quotas)) {
-		shared := ofAll
-		if x.of.Resolve(name, "").Limit.Billing().Keep > 0 {
-			shared = slices.Concat(ofAll, ofBilled)
+		if x.of.Resolve(name, "").Limit.Billing().Keep == 0 {
+			continue
 		}
 		for _, w := range x.windows(name, now) {
-			for _, in := range slices.Concat(shared, l.config.Gaps(ctx, Scope{Limit: name, Ended: w.Ended})) {
+			for _, in := range slices.Concat(ofAll, l.config.Gaps(ctx, Scope{Limit: name, Ended: w.Ended})) {
 				if in.ID != "" && in.spoils() && w.overlaps(in) {
 					open[in.ID] = open[in.ID].with(name, w.clip(in), l.explain(in))
 				}
 			}
+		}
+	}
+	if l.config.Edits != nil {
+		for _, g := range l.config.Edits.AtRisk() {
+			g.Interval = window{}.clip(g.Interval)
+			open[g.ID] = &g
 		}
 	}
 	var all []OpenGap

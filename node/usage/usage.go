@@ -41,6 +41,9 @@ type Page struct {
 	Intervals []Interval // in which checks may be missing, also if the export is complete
 	Caveat    string     // what the source cannot know, or ""
 	Progress  float64    // the part of the export that is done; 0 if unknown, and on the last page
+	// CountedSince is when the records of the cluster begin, or 0 if that is unknown. Begin is when the earliest of the exported
+	// periods began. Both are in Unix nanoseconds.
+	CountedSince, Begin int64
 }
 
 // A Source reads the rows of an export: see [NewCluster] and [NewShared].
@@ -69,6 +72,17 @@ type Config struct {
 	Gaps   GapSource // may be nil
 	// Accept records the acceptance of a gap, of which it sets the time, and returns the gap. It may be nil.
 	Accept func(ctx context.Context, id string, a Acceptance) (Interval, error)
+	// CountedSince returns the value of Page.CountedSince. It may be nil.
+	CountedSince func() int64
+	Edits        Edits // may be nil
+}
+
+// Edits knows what edits of limits have done to their usage.
+type Edits interface {
+	// AtRisk returns the gaps for billed usage that the limits in force do not keep.
+	AtRisk() []OpenGap
+	// FoundStrays records a gap for buckets of a limit that an edit has left behind.
+	FoundStrays(limit string)
 }
 
 // A Lister serves the pages of exports. It may be used concurrently.
@@ -111,15 +125,22 @@ func (l *Lister) Page(ctx context.Context, q Query) (Page, error) {
 		p.Gaps = append(p.Gaps, periodEnded())
 	}
 	scope.Await = false
-	for _, in := range l.gaps(ctx, scope) {
-		if !slices.Contains(intervals, in) {
-			intervals = append(intervals, in)
-		}
-	}
-	// Running nodes record an interval for a move, which an operator can accept. A move in a full restart has none.
-	isRecorded := slices.ContainsFunc(intervals, func(in Interval) bool { return in.Reason == NotKept && c.Window.overlaps(in) })
-	if c.Moved && !isRecorded {
+	intervals = union(intervals, l.gaps(ctx, scope))
+	if c.Moved {
 		p.Gaps = AddGap(p.Gaps, moved())
+	}
+	// The gap of an export cannot be accepted, so buckets that an edit has left behind are reported by its interval instead.
+	isEdit := func(in Interval) bool { return in.Reason == NotKept && in.ID != "" && c.Window.overlaps(in) }
+	if slices.ContainsFunc(p.Gaps, isStray) && !slices.ContainsFunc(intervals, isEdit) && l.config.Edits != nil {
+		l.config.Edits.FoundStrays(q.Limit)
+		intervals = union(intervals, l.gaps(ctx, scope))
+	}
+	if slices.ContainsFunc(intervals, isEdit) {
+		p.Gaps = slices.DeleteFunc(p.Gaps, isStray)
+	}
+	p.Begin = c.Window.Since
+	if l.config.CountedSince != nil {
+		p.CountedSince = l.config.CountedSince()
 	}
 	p.addIntervals(intervals, c.Window, l.config.Now().UnixNano(), l.explain)
 	if c.Incomplete && len(p.Gaps) == 0 {
@@ -135,6 +156,41 @@ func (l *Lister) Page(ctx context.Context, q Query) (Page, error) {
 		slices.SortFunc(p.Rows, byKey) // for people, who read short reports
 	}
 	return p, nil
+}
+
+// union adds later intervals to earlier ones. A gap of an edit that has merely grown is listed once.
+func union(earlier, later []Interval) []Interval {
+	for _, in := range later {
+		earlier = slices.DeleteFunc(earlier, func(old Interval) bool {
+			if old.Reason == NotKept && old.To < in.To {
+				old.To = in.To
+			}
+			return old == in
+		})
+		earlier = append(earlier, in)
+	}
+	return earlier
+}
+
+// HasUsage reports whether a key has used a limit in its current or previous period, as far as that can be read.
+func (l *Lister) HasUsage(ctx context.Context, limit string) bool {
+	rule := l.config.Limits().Resolve(limit, "")
+	if rule == nil {
+		return false
+	}
+	for _, previous := range []bool{false, true} {
+		f := Filter{bucket.UsageQuery{Name: limit, Previous: previous, Keep: rule.Limit.Billing().Keep}, rule.Secret}
+		for c := new(cursor); ; {
+			p, more, err := l.config.Source.read(ctx, f, c)
+			if len(p.Rows) > 0 {
+				return true
+			}
+			if err != nil || !more {
+				break
+			}
+		}
+	}
+	return false
 }
 
 // read returns the rows that a query selects from a cursor on, and moves the cursor.

@@ -96,7 +96,7 @@ func assemble(c Config) (*Node, error) {
 	n.core = n.newCore(incarnation, parts)
 	n.limits = n.newLimits()
 	var usageReader peer.UsageReader
-	n.usage, usageReader = backend.newUsageLister(usage.Config{Limits: n.limits.Set, Now: n.buckets.Clock().Now})
+	n.usage, usageReader = backend.newUsageLister(usage.Config{Limits: n.limits.Set, Now: n.buckets.Clock().Now, Edits: backend.Billing()})
 	n.peerServer = peer.NewServer(peer.ServerConfig{
 		ID:          c.ID,
 		Boot:        incarnation,
@@ -130,7 +130,7 @@ func assemble(c Config) (*Node, error) {
 	})
 	n.health.RegisterMetrics(c.Registry)
 	registerGapMetric(c.Registry, n.usage)
-	n.fileServer = limitsfile.NewServer(n.activity.survey, n.limits)
+	n.fileServer = limitsfile.NewServer(n.activity.survey, n.limits, backend.Billing())
 	n.fileDrift = limitsfile.NewDriftDetector(c.Registry, n.log)
 
 	n.buildServers(parts)
@@ -148,9 +148,10 @@ func assemble(c Config) (*Node, error) {
 			Metrics:          c.Registry,
 			Logger:           n.log,
 		})
-		if err := n.disk.Restore(); err != nil {
-			return nil, dataError(err)
-		}
+	}
+	n.connectBilling()
+	if err := n.restore(); err != nil {
+		return nil, err
 	}
 	return n, nil
 }
@@ -166,6 +167,7 @@ func (n *Node) newCore(incarnation uint64, parts backendParts) *node.Node {
 		Peers:        n.pool,
 		Redis:        parts.redisFallback,
 		Observer:     n.activity,
+		Witness:      n.backend.Billing(),
 		Budget:       c.ForwardTimeout,
 		Limits:       c.Limits,
 		InlinePolicy: c.OnFailure,
@@ -180,19 +182,21 @@ func (n *Node) newCore(incarnation uint64, parts backendParts) *node.Node {
 func (n *Node) newLimits() *limits.Registry {
 	c := &n.config
 	return limits.NewRegistry(limits.RegistryConfig{
-		Node:      c.ID,
-		Read:      c.Limits,
-		OnFailure: c.OnFailure,
-		Keep:      c.CheckRule,
-		OnChange:  n.onLimits,
-		Tell:      func(messages [][]byte) { n.members.Tell(messages) },
-		Older:     func(version int) []string { return n.members.Older(version) },
-		Require:   func(version int) { n.versionGate.RequireForEdits(version) },
-		Turn:      func(scope limits.ID) ([][]byte, func(), error) { return n.edits.TakeTurn(scope) },
-		Isolated:  func() bool { return n.edits.Isolated() },
-		Now:       n.editTime,
-		Logger:    n.log,
-		InRedis:   c.Backend == BackendRedis,
+		Node:         c.ID,
+		Read:         c.Limits,
+		OnFailure:    c.OnFailure,
+		Keep:         c.CheckRule,
+		OnChange:     n.onLimits,
+		Tell:         func(messages [][]byte) { n.members.Tell(messages) },
+		Older:        func(version int) []string { return n.members.Older(version) },
+		Require:      func(version int) { n.versionGate.RequireForEdits(version) },
+		Turn:         func(scope limits.ID) ([][]byte, func(), error) { return n.edits.TakeTurn(scope) },
+		Isolated:     func() bool { return n.edits.Isolated() },
+		Now:          n.editTime,
+		Logger:       n.log,
+		InRedis:      c.Backend == BackendRedis,
+		Usage:        n.backend.Billing(),
+		ProtectUsage: c.ProtectUsage,
 	})
 }
 

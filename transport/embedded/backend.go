@@ -37,6 +37,12 @@ type backend interface {
 	SetView(members.View)
 	// OnLimits receives each new set of limits.
 	OnLimits(*limits.Set)
+	// Billing returns the record of the terms under which quotas have counted usage.
+	Billing() *replication.BillingBook
+	// Gaps is a [usage.GapSource].
+	Gaps(context.Context, usage.Scope) []usage.Interval
+	// PublishGaps saves the records of gaps and of billing, and sends them to the other nodes.
+	PublishGaps(context.Context) error
 
 	// The lifecycle methods follow, in the order in which a node calls them.
 
@@ -174,6 +180,7 @@ func (b *clusterBackend) newUsageLister(c usage.Config) (*usage.Lister, peer.Usa
 	})
 	c.Gaps = b.usageGaps
 	c.Accept = b.AcceptGap
+	c.CountedSince = b.CountedSince
 	return usage.NewLister(c), reader
 }
 
@@ -233,9 +240,8 @@ func (b *clusterBackend) handoverError() error {
 // A redisBackend stores all buckets in Redis. Every node can decide every key, so no node owns partitions, and there is
 // nothing to replicate or hand over. The nodes still form a cluster, to share limit edits and events.
 type redisBackend struct {
-	node        *Node
-	incarnation uint64
-	gaps        *redisgaps.Tracker // tracks when usage reports may lack checks; set by newUsageLister
+	node *Node
+	gaps *redisgaps.Tracker // tracks when usage reports may lack checks
 
 	mu    sync.Mutex    // guards state
 	state members.State // the membership state of this node
@@ -246,7 +252,29 @@ func newRedisBackend(n *Node, incarnation uint64) (backend, backendParts, error)
 	if err != nil {
 		return nil, backendParts{}, err
 	}
-	return &redisBackend{node: n, incarnation: incarnation}, backendParts{store: store, inRedis: true}, nil
+	c := &n.config
+	b := &redisBackend{node: n}
+	b.gaps = redisgaps.New(redisgaps.Config{
+		ID:           c.ID,
+		Incarnation:  incarnation,
+		Redis:        n.redis,
+		RedisTimeout: c.ForwardTimeout,
+		Limits:       func() *limits.Set { return n.core.Limits() },
+		Unbilled:     func() []bucket.Omission { return n.core.Unbilled() },
+		Joined:       func() bool { return b.NotReady() == "" },
+	})
+	if c.ProtectUsage {
+		store = node.Guard(b.gaps.AfterFirstRead(n.redis), c.ForwardTimeout)
+	}
+	return b, backendParts{store: store, inRedis: true}, nil
+}
+
+func (b *redisBackend) Billing() *replication.BillingBook     { return b.gaps.Book }
+func (b *redisBackend) OnLimits(*limits.Set)                  { b.gaps.Poll() }
+func (b *redisBackend) PublishGaps(ctx context.Context) error { return b.gaps.Publish(ctx) }
+
+func (b *redisBackend) Gaps(ctx context.Context, s usage.Scope) []usage.Interval {
+	return b.gaps.Gaps(ctx, s)
 }
 
 // SetView receives a new member list. The node finishes joining as soon as gossip permits it, because with Redis it has
@@ -283,18 +311,11 @@ func (b *redisBackend) NotReady() string {
 
 func (b *redisBackend) newUsageLister(c usage.Config) (*usage.Lister, peer.UsageReader) {
 	n := b.node
-	b.gaps = redisgaps.New(redisgaps.Config{
-		ID:           n.config.ID,
-		Incarnation:  b.incarnation,
-		Redis:        n.redis,
-		RedisTimeout: n.config.ForwardTimeout,
-		Cluster:      n.activity.survey,
-		Limits:       n.limits.Set,
-		Unbilled:     n.core.Unbilled,
-	})
+	b.gaps.Serve(n.activity.survey)
 	c.Source = usage.NewShared(n.redis)
 	c.Gaps = b.gaps.Gaps
 	c.Accept = b.gaps.Accept
+	c.CountedSince = b.gaps.CountedSince
 	return usage.NewLister(c), nil
 }
 
@@ -313,7 +334,7 @@ func (b *redisBackend) extendIdleKeys(ctx context.Context) {
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
-	extender := rediskeys.Extender{Store: b.node.redis, Limits: b.node.limits.Set, Logger: b.node.log}
+	extender := rediskeys.Extender{Store: b.node.redis, Limits: b.node.limits.Set, MustWait: b.gaps.MayLoseUsage, Logger: b.node.log}
 	extender.Run(ctx)
 }
 
@@ -329,7 +350,6 @@ func (b *redisBackend) Goodbye(ctx context.Context) error {
 func (*redisBackend) Unheard() []string                    { return nil }
 func (*redisBackend) Counts() ownership.Counts             { return ownership.Counts{} }
 func (*redisBackend) Places() []replication.Place          { return nil }
-func (*redisBackend) OnLimits(*limits.Set)                 {}
 func (*redisBackend) Start()                               {}
 func (*redisBackend) Leave(context.Context) error          { return nil }
 func (*redisBackend) finishHandover(context.Context) error { return nil }

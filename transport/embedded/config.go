@@ -101,6 +101,10 @@ type Config struct {
 	Data *datadir.Dir
 	// Snapshot is the interval between snapshots of the buckets in Data. The default is 30 seconds.
 	Snapshot time.Duration
+	// ProtectUsage refuses the edits, limits files and resets that would lose billed usage, that of a quota with keep_usage.
+	// Set it on all nodes. New then asks the seeds and Redis for such usage, for a few seconds at most. By default it is off,
+	// and each such loss is a gap in the usage report.
+	ProtectUsage bool
 
 	// Events is how long the event feed retains denials, lockouts and reached quota thresholds. The default is 24 hours.
 	Events time.Duration

@@ -237,6 +237,7 @@ func (n *Node) startTasks() {
 	n.tasks.Go(func() { n.health.LogChanges(ctx, n.log) })
 	n.tasks.Go(func() { n.versionGate.Run(ctx) })
 	n.tasks.Go(func() { n.maintainLimits(ctx) })
+	n.tasks.Go(func() { n.backend.Billing().Run(ctx) })
 	n.tasks.Go(func() { n.capacity.Run(ctx) })
 	n.tasks.Go(func() { n.activity.events.Run(ctx) })
 	n.tasks.Go(func() { n.activity.traffic.Run(ctx) })

@@ -59,6 +59,11 @@ func (l Limit) WithBilling(b Billing) (Limit, error) {
 // billed reports whether buckets of the limit keep their previous period.
 func (l Limit) billed() bool { return l.Billing() != Billing{} }
 
+// Preserves reports whether a bucket of the quota billed loses no usage by adopting l.
+func (l Limit) Preserves(billed Limit) bool {
+	return l.params == billed.params || l.IsQuota() && l.sameParams(billed) && l.Billing().Keep >= billed.Billing().Keep
+}
+
 // writerIn returns the id under which w records usage in the period s. In a monthly quota with Billing, a writer has a
 // separate id for each period: see billing_join.go.
 func (l Limit) writerIn(s calendar.Span, w ledger.Writer) ledger.Writer {

@@ -149,7 +149,8 @@ func (v *Level) decide(l Limit, req *Request, d *Decision) {
 // preview declines if the time of the edit is unknown. The bucket must then adopt the new rate and start refilling by
 // it, or a client that peeks before it takes would wait for ever. A peek never changes the bucket's plan, though.
 func (*rateKind) preview(b *Cell, req Request, now calendar.Moment) (o Response, ok bool) {
-	if !req.hasEditTime(now) && !req.Planned {
+	isBilled := b.Rule.Value().KeepsUsage() // a peek must not erase that usage
+	if !req.hasEditTime(now) && !req.Planned && !isBilled {
 		return o, false
 	}
 	edited := b.afterEdit(&req, now)

@@ -69,6 +69,9 @@ func (r *Register) Accept(id, by, reason string) (usage.Interval, error) {
 }
 
 func (r *Register) acceptAmong(all []gap, id, by, reason string) (usage.Interval, error) {
+	if in, ok := r.book.Accept(id, by, reason); ok {
+		return in, nil
+	}
 	at := slices.IndexFunc(all, func(g gap) bool { return g.Reason != usage.Crash && g.Reason != usage.Pending && g.id() == id })
 	if at < 0 {
 		return usage.Interval{}, usage.ErrNoGap

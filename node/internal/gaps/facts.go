@@ -25,6 +25,9 @@ type facts struct {
 	Horizon   int64            `json:"horizon,omitempty"`   // runs that were last seen by then are pruned
 	// SetBack is the date from which the clock of this node was last set back: see Leap. Other nodes ignore it.
 	SetBack int64 `json:"set_back,omitempty"`
+	// Began is the date at which the records begin, unless Redis was found empty at the later date Wiped.
+	Began int64 `json:"began,omitempty"`
+	Wiped int64 `json:"wiped,omitempty"`
 }
 
 func newFacts() facts { return facts{Discarded: map[string]int64{}, Created: map[string]int64{}} }
@@ -178,11 +181,10 @@ func (r *Register) sinceCreation(limit string, all []gap) []gap {
 // WasQuota reports whether any node has had a quota of this name.
 func (r *Register) WasQuota(name string) bool { return r.facts.Discarded[name] != 0 }
 
-// Quotas returns for how many names WasQuota is true.
-func (r *Register) Quotas() int { return len(r.facts.Discarded) }
-
 // mergeFacts merges facts, except for those that lie beyond a date. The node that has such a fact corrects it: see redate.
 func (r *Register) mergeFacts(in *facts, date int64) {
+	r.begin(in.Began)
+	r.wipe(in.Wiped)
 	for _, a := range in.Accepted {
 		r.accept(a)
 	}

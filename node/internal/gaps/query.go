@@ -98,11 +98,7 @@ func (r *Register) Gaps(q Query) []usage.Interval {
 			all = append(all, r.gapOfAbandoned(a))
 		}
 	}
-	all = r.sinceCreation(q.Limit, all)
-	if g := r.discardOf(q.Limit); q.Ended != 0 && g.To >= q.Ended && !r.isFuture(g.To) {
-		all = append(all, g)
-	}
-	shown := r.show(all)
+	shown := append(r.show(r.sinceCreation(q.Limit, all)), r.editGaps(q.Scope)...)
 	// If at least as many runs are missing as in touch, it may be this node that is cut off. Accepted runs have an end, so the
 	// survivors of nodes that are gone for good get complete reports.
 	missing, since := 0, int64(maxDate)

@@ -32,6 +32,7 @@
 //   - witness.go: crash detection from the events of connections.
 //   - doubts.go: operations in doubt.
 //   - facts.go: losses that belong to no run, and when each quota was created.
+//   - billing.go: gaps from edits, which package billing judges, and the begin of the records.
 //   - accept.go: gap ids, and acceptance by an operator.
 //   - compaction.go: when ledgers may be compacted, and what that means for absent runs.
 //   - leap.go: clock jumps.
@@ -47,6 +48,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/internal/billing"
 )
 
 // A Version counts the changes of one Register.
@@ -66,6 +68,10 @@ type Register struct {
 	factsDue     Version // of their last change or periodic resend
 	factsSent    int64   // uptime of the last periodic resend
 
+	book           *billing.Book
+	bookChanged    Version            // of its last change
+	historyChanged map[string]Version // the same for each limit
+
 	compactedAt       int64           // date of this node's last compaction
 	hasUnrecordedPast bool            // see Inherit
 	rewound           map[string]bool // quotas whose Discarded date lay in the future: see redate
@@ -78,15 +84,17 @@ const resendFactsEvery = int64(30 * time.Second)
 
 // A message is the encoding of changes. It is saved on disk, so a later release may only add fields.
 type message struct {
-	From  uint64 `json:"from"`
-	Runs  []*run `json:"runs"`
-	Facts *facts `json:"facts,omitempty"`
+	From    uint64            `json:"from"`
+	Runs    []*run            `json:"runs"`
+	Facts   *facts            `json:"facts,omitempty"`
+	Billing billing.Histories `json:"billing,omitempty"`
 }
 
 // New returns the register of a run that begins now. It reads the corrected date, and the monotonic time since that begin.
 func New(id string, boot uint64, date func() int64, uptime func() time.Duration) *Register {
 	self := &run{Boot: boot, ID: id}
 	r := &Register{date: date, uptime: uptime, self: self, runs: map[uint64]*run{boot: self}, facts: newFacts(), rewound: map[string]bool{}}
+	r.book, r.historyChanged = billing.New(nil, time.Now), map[string]Version{}
 	r.Update(Status{})
 	return r
 }
@@ -112,6 +120,9 @@ func (r *Register) Update(s Status) {
 	if s.Partitions > 0 { // until then the clock may not have been compared with those of other nodes
 		r.redate(r.self.Began - began)
 		r.markClocksAhead()
+		if r.facts.Began == 0 || r.isFuture(r.facts.Began) {
+			r.begin(r.firstRecord())
+		}
 	}
 	if s.Uptime-r.factsSent >= resendFactsEvery {
 		r.factsDue, r.factsSent = r.version, s.Uptime
@@ -164,10 +175,11 @@ func (r *Register) Save(after Version) ([]byte, Version) {
 }
 
 func (r *Register) encode(after Version, withFacts bool, includes func(*run) bool) ([]byte, Version) {
+	r.collectBook()
 	if after == r.version {
 		return nil, after
 	}
-	m := message{From: r.self.Boot}
+	m := message{From: r.self.Boot, Billing: r.historiesAfter(after)}
 	for _, x := range r.runs {
 		if includes(x) {
 			m.Runs = append(m.Runs, x)
@@ -244,6 +256,7 @@ func (r *Register) merge(data []byte, date int64) (from run, err error) {
 			r.mergeRun(r.runs[x.Boot], x)
 		}
 	}
+	r.book.Merge(m.Billing)
 	if m.Facts != nil {
 		r.mergeFacts(m.Facts, date)
 	}

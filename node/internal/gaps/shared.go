@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/internal/billing"
+	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/usage"
 )
 
@@ -37,8 +39,9 @@ type debtor struct {
 
 // A sharedMessage is stored in Redis, so a later release may only add fields.
 type sharedMessage struct {
-	Runs  []debtor `json:"runs"`
-	Facts facts    `json:"facts"`
+	Runs    []debtor          `json:"runs"`
+	Facts   facts             `json:"facts"`
+	Billing billing.Histories `json:"billing,omitempty"`
 }
 
 const (
@@ -164,7 +167,7 @@ func (s *Shared) Encode() []byte {
 }
 
 func (s *Shared) encode(runs []debtor) []byte {
-	data, _ := json.Marshal(sharedMessage{runs, s.register.facts}) // cannot fail for this type
+	data, _ := json.Marshal(sharedMessage{runs, s.register.facts, s.register.book.Export(nil)}) // cannot fail for this type
 	return data
 }
 
@@ -175,6 +178,7 @@ func (s *Shared) Merge(data []byte) error {
 		return fmt.Errorf("read the record of gaps: %w", err)
 	}
 	s.register.mergeFacts(&m.Facts, maxDate)
+	s.register.book.Merge(m.Billing)
 	for _, x := range m.Runs {
 		s.add(x)
 	}
@@ -182,7 +186,10 @@ func (s *Shared) Merge(data []byte) error {
 }
 
 // Version changes with the register.
-func (s *Shared) Version() Version { return s.register.version }
+func (s *Shared) Version() Version {
+	s.register.collectBook()
+	return s.register.version
+}
 
 // Amend returns what should replace the record in Redis, or nil if that lacks nothing. The record has been merged.
 func (s *Shared) Amend(stored []byte) []byte {
@@ -244,4 +251,48 @@ func (s *Shared) Runs(boot uint64) bool {
 // Accept is [Register.Accept].
 func (s *Shared) Accept(id, by, reason string) (usage.Interval, error) {
 	return s.register.acceptAmong(append(s.debts(""), s.register.everyGap()...), id, by, reason)
+}
+
+// Follow returns a book for the limits in force, which is stored with the register. Call it before any other method.
+func (s *Shared) Follow(current func() *limits.Set) *billing.Book {
+	s.register.Carry(billing.New(current, time.Now))
+	return s.register.book
+}
+
+// Poll brings the book up to date: see [billing.Book.Poll].
+func (s *Shared) Poll(joined bool) {
+	s.register.book.Poll(joined, func(name string, first, discarded int64) {
+		if !s.register.WasQuota(name) {
+			s.register.create(name, min(first, s.CountedSince()))
+		}
+		s.register.Discard(name, discarded)
+	})
+}
+
+// EditGaps returns what a report may lack because of the terms that its limit has had.
+func (s *Shared) EditGaps(scope usage.Scope) []usage.Interval { return s.register.editGaps(scope) }
+
+// CountedSince returns the date at which the records in Redis begin.
+func (s *Shared) CountedSince() int64 {
+	if s.register.facts.Began == 0 {
+		return s.began.UnixNano() + s.clockOffset
+	}
+	return s.register.CountedSince()
+}
+
+// WasRead says that the record in Redis has just been merged, and its clock read. wasLost says that Redis no longer has the
+// record, so it has lost the buckets too.
+func (s *Shared) WasRead(wasLost bool) {
+	if wasLost {
+		s.register.wipe(s.register.date())
+	}
+	if s.register.facts.Began != 0 {
+		return
+	}
+	s.register.begin(s.CountedSince())
+	for _, x := range s.runs {
+		if x.Boot != s.self.Boot {
+			s.register.begin(x.Began)
+		}
+	}
 }

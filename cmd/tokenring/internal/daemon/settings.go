@@ -199,6 +199,10 @@ var settings = []setting{
 		usage: "interval between snapshots of the buckets in --data. If all nodes crash, quotas with keep_usage, and quotas, windows and" +
 			" lockouts of a day or longer, lose at most 2 s of usage; other limits lose the usage since the last snapshot",
 		set: func(s *Settings, v string) error { return parseDuration(&s.Snapshot, v) }},
+	{name: "protect-usage", kind: switchKind, value: "false",
+		usage: "refuse the edits, limits files and resets that would erase billed usage, that of a quota with keep_usage, unless a command" +
+			" says --discard-usage. Set it on all nodes (default false)",
+		set: func(s *Settings, v string) error { return setSwitch(&s.ProtectUsage, v) }},
 	{name: "forward-timeout", field: "ForwardTimeout", kind: "duration", value: durationText(nodeDefaults.ForwardTimeout),
 		usage: "how long a check waits for its key's owner or for Redis. After this timeout the response is marked degraded: a key that " +
 			"is exhausted or locked on its replica is denied, and --on-failure decides for other keys",

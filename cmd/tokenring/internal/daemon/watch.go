@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -198,13 +199,16 @@ func (w *watcher) unreadable(err error) {
 // yet.
 func (s *Settings) watchers(r *limits.Registry, metrics prometheus.Registerer, log *slog.Logger) (all []*watcher) {
 	reloads := newReloads(metrics)
-	reportRefusal(metrics, "limits", reloads.refused.Load)
+	reportRefusal(metrics, "limits", func() bool { return reloads.refused.Load() || r.Refusal() != nil })
 	if s.LimitsFile != "" {
-		f := &limitsReader{path: s.LimitsFile, parse: s.parseLimits, apply: r.TryReload, reloads: reloads, log: log}
+		f := &limitsReader{path: s.LimitsFile, parse: s.parseLimits, apply: r.TryReload, current: r.Set, reloads: reloads, log: log}
 		w := f.watch(s.limitsSum)
 		if s.limitsRefusal != nil {
 			f.applied = nil
 			f.refuse(s.limitsRefusal)
+		} else if err := r.Refusal(); err != nil {
+			f.applied = nil
+			f.awaitDiscard(err)
 		}
 		all = append(all, w)
 	}
@@ -255,6 +259,29 @@ type limitsReader struct {
 	reloads *reloadCounter
 	log     *slog.Logger
 	applied []byte // the contents that were read last without a fault
+
+	current func() *limits.Set
+	// obstacle is the limit for whose billed usage the file is refused, as it was then, or nil. A command that discards the usage
+	// edits that limit, and the file is then read again.
+	obstacle atomic.Pointer[limits.Entry]
+}
+
+// awaitDiscard sets the obstacle from the result of a reload.
+func (f *limitsReader) awaitDiscard(result error) {
+	f.obstacle.Store(nil)
+	if refusal, ok := errors.AsType[*limits.BilledUsageError](result); ok {
+		f.obstacle.Store(f.current().Find(limits.ID{Limit: refusal.Limit}))
+	}
+}
+
+// isObstacleEdited reports whether the file may be accepted now, although it has not changed.
+func (f *limitsReader) isObstacleEdited() bool {
+	was := f.obstacle.Load()
+	if was == nil {
+		return false
+	}
+	is := f.current().Find(was.ID)
+	return is == nil || is.Terms != was.Terms
 }
 
 // newReloads registers the metric that counts changes of the limits file.
@@ -276,10 +303,17 @@ func (f *limitsReader) watch(known [sha256.Size]byte) *watcher {
 	if data, err := readFile(f.path); err == nil && sumOf(data) == known {
 		f.applied = data
 	}
-	return &watcher{paths: []string{f.path}, sum: known, onError: f.refuse, onChange: func(data [][]byte) { f.reload(data[0]) }}
+	w := &watcher{paths: []string{f.path}, sum: known, onError: f.refuse, onChange: func(data [][]byte) { f.reload(data[0]) }}
+	w.onLook = func() {
+		if f.isObstacleEdited() {
+			w.Reload()
+		}
+	}
+	return w
 }
 
 func (f *limitsReader) refuse(err error) {
+	f.awaitDiscard(err)
 	f.reloads.fail()
 	logFaults(f.log, "limits file refused: the limits stay as they are", err)
 }
@@ -312,6 +346,7 @@ func (f *limitsReader) reload(data []byte) {
 		return
 	}
 	f.applied = data
+	f.awaitDiscard(nil)
 	f.reloads.succeed()
 	f.log.Info("limits file read again", "file", f.path)
 	warnOfLimits(set, f.path, f.log)

@@ -2,7 +2,7 @@
 //
 // A node whose own file is invalid at start-up can fetch the last good one from a running member. [Fetcher] is the
 // client of that transfer, and [Server] its server (transfer.go). [DriftDetector] warns when members keep running with
-// different files (drift.go).
+// different files (drift.go). A starting node can also fetch the billed usage with which its file must agree (billing.go).
 package limitsfile
 
 import (
@@ -11,11 +11,13 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/members"
+	"github.com/tokenring/tokenring/node/replication"
 	"github.com/tokenring/tokenring/transport/internal/survey"
 	"github.com/tokenring/tokenring/transport/peer"
 )
@@ -31,8 +33,9 @@ const (
 // A request fetches one record (a chunk) of a member's encoded limits file. Records from two encodings of a file cannot
 // be combined, so the server identifies each encoding by a random number, its edition.
 type request struct {
-	Edition uint64 `json:"edition"` // identifies one encoding of the file: 0 in the first request, then as the server responded
-	Record  int    `json:"record"`  // the index of the requested chunk of the file
+	Edition uint64 `json:"edition"`           // identifies one encoding of the file: 0 in the first request, then as the server responded
+	Record  int    `json:"record"`            // the index of the requested chunk of the file
+	Billing bool   `json:"billing,omitempty"` // requests the Billing instead
 }
 
 type response struct {
@@ -40,6 +43,7 @@ type response struct {
 	Records int             `json:"records"`          // how many records (chunks) the whole limits file has
 	Saved   bool            `json:"saved,omitempty"`  // the sender's own limits file is unusable, so this is a saved or fetched one
 	Record  json.RawMessage `json:"record,omitempty"` // missing if the server no longer has the encoding of the file that was requested
+	Billing *Billing        `json:"billing,omitempty"`
 }
 
 // A File is the limits file of another node.
@@ -83,27 +87,17 @@ func (f *Fetcher) Fetch(ctx context.Context, retryFor time.Duration) (*File, err
 // It records the error of each member in failed, by incarnation, and skips the members that are already in there:
 // nodes of older releases count every such request as a malformed message.
 func (f *Fetcher) tryMembers(ctx context.Context, failed map[uint64]error) (*File, error) {
-	incarnation := 1 + rand.Uint64N(1<<63)
-	gossip := f.Gossip
-	gossip.Boot = incarnation
-	all, err := members.Peek(ctx, gossip)
+	s, err := f.open(ctx)
 	if err != nil {
 		return nil, err
 	}
-	poolConfig := f.Pool
-	poolConfig.Boot = incarnation
-	pool := peer.NewPool(poolConfig)
-	defer pool.Close(ctx)
-	topic := survey.Register[request, response](survey.New(gossip.ID, incarnation, pool), topicName, requestTimeout, nil)
+	defer s.pool.Close(ctx)
 
 	var failures []error
 	var fallback *File
-	for _, m := range all {
-		if m.ID == gossip.ID {
-			continue // gossip still lists the previous incarnation of this node
-		}
+	for _, m := range s.members {
 		if failed[m.Boot] == nil {
-			file, err := f.download(ctx, topic, m)
+			file, err := f.download(ctx, s.topic, m)
 			switch {
 			case err != nil:
 				failed[m.Boot] = fmt.Errorf("node %s: %w", m.ID, err)
@@ -119,6 +113,27 @@ func (f *Fetcher) tryMembers(ctx context.Context, failed map[uint64]error) (*Fil
 		return fallback, nil
 	}
 	return nil, errors.Join(errors.New("no member has sent a limits file, which nodes of earlier releases cannot"), errors.Join(failures...))
+}
+
+// A connection reaches the members of a cluster from outside.
+type connection struct {
+	members []members.Member
+	pool    *peer.Pool // must be closed
+	topic   *survey.Topic[request, response]
+}
+
+// open gets the member list from the seeds.
+func (f *Fetcher) open(ctx context.Context) (connection, error) {
+	gossip, poolConfig := f.Gossip, f.Pool
+	gossip.Boot = 1 + rand.Uint64N(1<<63)
+	poolConfig.Boot = gossip.Boot
+	all, err := members.Peek(ctx, gossip)
+	if err != nil {
+		return connection{}, err
+	}
+	all = slices.DeleteFunc(all, func(m members.Member) bool { return m.ID == gossip.ID }) // the previous incarnation of this node
+	pool := peer.NewPool(poolConfig)
+	return connection{all, pool, survey.Register[request, response](survey.New(gossip.ID, gossip.Boot, pool), topicName, requestTimeout, nil)}, nil
 }
 
 // download fetches the limits file of one member, record by record.
@@ -146,12 +161,14 @@ func (f *Fetcher) download(ctx context.Context, topic *survey.Topic[request, res
 type Source interface {
 	FileDigest() uint32
 	FileRecords() (records [][]byte, saved bool)
+	EditsOf(limits.ID) []byte
 }
 
 // A Server sends the limits file of this node to the Fetchers of other nodes. It caches the encoded file while a
 // transfer may be in progress, so that all records of the transfer come from the same encoding.
 type Server struct {
 	source Source
+	book   *replication.BillingBook
 
 	mu         sync.Mutex // guards the fields below
 	records    [][]byte   // the encoded file, or nil if none is cached
@@ -163,13 +180,16 @@ type Server struct {
 
 // NewServer returns a Server that responds to the requests that arrive through cluster. Call it before the peer port
 // is served.
-func NewServer(cluster *survey.Cluster, source Source) *Server {
-	s := &Server{source: source}
+func NewServer(cluster *survey.Cluster, source Source, book *replication.BillingBook) *Server {
+	s := &Server{source: source, book: book}
 	survey.Register(cluster, topicName, requestTimeout, s.serve)
 	return s
 }
 
 func (s *Server) serve(req request) response {
+	if req.Billing {
+		return s.serveBilling()
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	digest := s.source.FileDigest()

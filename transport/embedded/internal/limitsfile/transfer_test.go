@@ -35,7 +35,7 @@ func TestTransferNeverMixesTwoFiles(t *testing.T) {
 		{"another node fetches the changed file", true, "has changed during the transfer"},
 	} {
 		source, serving := &fakeSource{digest: 1}, survey.New("b", 2, nil)
-		server := NewServer(serving, source)
+		server := NewServer(serving, source, nil)
 		peers := peersFunc(func(message []byte) ([]byte, error) {
 			reply, err := serving.Serve(message)
 			source.digest = 2

@@ -1,7 +1,7 @@
 // Package persist schedules the reads and writes of a node's data directory. The parts of the node encode their own
 // state, and package datadir defines the file formats.
 //
-//	Restore      before the node starts   reads the events, the limits and the buckets
+//	Restore      before the node starts   reads the events and the buckets; RestoreLimits follows
 //	Start        every second             appends changed buckets to the change log
 //	             every SnapshotInterval   writes a snapshot of all buckets, and retries failed writes of limit edits
 //	Stop, Save   after the last response  writes the limit edits, a final snapshot and the events
@@ -75,7 +75,8 @@ type Config struct {
 // A Scheduler keeps the data directory of a node up to date.
 type Scheduler struct {
 	config    Config
-	eventsLog *datadir.Log // opened by Restore
+	eventsLog *datadir.Log    // opened by Restore
+	journals  limits.Journals // likewise
 
 	snapshotTime     prometheus.Gauge
 	snapshotDuration prometheus.Gauge
@@ -113,7 +114,7 @@ func ReadLimitsFile(dir *datadir.Dir) ([][]byte, error) {
 	return file.Read()
 }
 
-// Restore loads the events, the limit edits and the buckets that the node saved before it last stopped.
+// Restore loads the events and the buckets that the node saved before it last stopped.
 func (s *Scheduler) Restore() error {
 	c := &s.config
 	edits, err := c.Dir.Log(editsLog)
@@ -128,9 +129,7 @@ func (s *Scheduler) Restore() error {
 	if err := s.restoreEvents(ranBefore); err != nil {
 		return err
 	}
-	if err := c.Limits.Restore(limits.Journals{Edits: edits, File: file}, s.ReportWriteError); err != nil {
-		return err
-	}
+	s.journals = limits.Journals{Edits: edits, File: file}
 	if c.Buckets == nil {
 		return nil
 	}
@@ -140,6 +139,11 @@ func (s *Scheduler) Restore() error {
 	}
 	c.Buckets.Await(head)
 	return nil
+}
+
+// RestoreLimits loads the limit edits, and applies the changes of the limits file since the last run.
+func (s *Scheduler) RestoreLimits() error {
+	return s.config.Limits.Restore(s.journals, s.ReportWriteError)
 }
 
 // restoreEvents opens the events log and loads it. Unreadable events only cause a warning, so the node still starts.

@@ -15,6 +15,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -45,7 +46,7 @@ type Config struct {
 	Incarnation  uint64
 	Redis        Redis
 	RedisTimeout time.Duration      // timeout for one sync with Redis; values below a second count as a second
-	Cluster      *survey.Cluster    // sends requests to the other members
+	Joined       func() bool        // reports whether the node has the edits of its cluster
 	Limits       func() *limits.Set // returns the current limits
 	// Unbilled returns the time spans in which this node has allowed usage of quotas with keep_usage that it has yet to
 	// write to Redis, or has dropped.
@@ -55,17 +56,22 @@ type Config struct {
 // A Tracker keeps one node's copy of the cluster's record of possibly missing usage in sync with Redis and the other
 // members.
 type Tracker struct {
-	config Config
-	topic  *survey.Topic[json.RawMessage, response]
+	Book *replication.BillingBook // is stored with the record
+
+	config  Config
+	cluster *survey.Cluster
+	wasRead atomic.Bool // the record has been read from Redis, and the limits respect its billed usage
+	topic   *survey.Topic[json.RawMessage, response]
 
 	cancel  context.CancelFunc // stops the sync loop; nil before Start
 	running sync.WaitGroup
 
 	mu            sync.Mutex // guards the fields below
 	register      *replication.SharedGaps
-	stored        []byte // the encoded record of possibly missing usage in Redis, as of the last complete sync
-	storedVersion uint64 // the version of this node's copy (the field register) that stored contains completely
-	active        bool   // this process has had a quota with keep_usage, so it publishes which usage it has yet to write
+	stored        []byte    // the encoded record of possibly missing usage in Redis, as of the last complete sync
+	storedVersion uint64    // the version of this node's copy (the field register) that stored contains completely
+	foundAt       time.Time // since when Redis is known to have the record, or zero
+	active        bool      // this process has had a quota with keep_usage, so it publishes which usage it has yet to write
 }
 
 // A response is what a member returns when another node sends it the record of possibly missing usage: its own copy,
@@ -75,11 +81,17 @@ type response struct {
 	Register    json.RawMessage `json:"register"`
 }
 
-// New returns a Tracker that responds to the other members through c.Cluster. Call it before the peer port is served.
+// New returns a Tracker. Call Serve next.
 func New(c Config) *Tracker {
 	t := &Tracker{config: c, register: replication.NewSharedGaps(c.ID, c.Incarnation)}
-	t.topic = survey.Register(c.Cluster, "gaps", peerTimeout, t.serve)
+	t.Book = t.register.Follow(c.Limits)
 	return t
+}
+
+// Serve connects the Tracker with the other members. Call it before the peer port is served.
+func (t *Tracker) Serve(cluster *survey.Cluster) {
+	t.cluster = cluster
+	t.topic = survey.Register(cluster, "gaps", peerTimeout, t.serve)
 }
 
 // Start syncs the record of possibly missing usage with Redis in the background, until Stop.
@@ -115,11 +127,11 @@ func (t *Tracker) Stop(ctx context.Context) {
 func (t *Tracker) Gaps(ctx context.Context, s usage.Scope) []usage.Interval {
 	began := time.Now()
 	if !s.Await {
-		return t.knownGaps(s.Limit, began.Add(-replication.GapPatience))
+		return t.knownGaps(s, began.Add(-replication.GapPatience))
 	}
 	isPending := func(gap usage.Interval) bool { return gap.Reason == usage.Pending }
 	for {
-		gaps := t.queryGaps(ctx, s.Limit, began)
+		gaps := t.queryGaps(ctx, s, began)
 		if !slices.ContainsFunc(gaps, isPending) || time.Since(began) >= replication.GapPatience {
 			return gaps
 		}
@@ -143,32 +155,39 @@ func (t *Tracker) Accept(ctx context.Context, id string, a usage.Acceptance) (us
 	if err != nil {
 		return gap, err
 	}
-	t.syncWithMembers(ctx)
-	if _, err := t.syncWithRedis(ctx); err != nil {
+	if err := t.Publish(ctx); err != nil {
 		return gap, fmt.Errorf("%w: %w", usage.ErrNotSaved, err)
 	}
 	return gap, nil
 }
 
+// Publish sends the record to the other members, and stores it in Redis.
+func (t *Tracker) Publish(ctx context.Context) error {
+	t.updateStatus(false)
+	t.syncWithMembers(ctx)
+	_, err := t.syncWithRedis(ctx)
+	return err
+}
+
 // knownGaps returns the time spans in which usage of a limit may be missing, as far as this node already knows. It
 // ignores usage that a running node has yet to write to Redis, if that write has been pending only since after owedBy.
-func (t *Tracker) knownGaps(limit string, owedBy time.Time) []usage.Interval {
+func (t *Tracker) knownGaps(s usage.Scope, owedBy time.Time) []usage.Interval {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.register.Gaps(limit, owedBy)
+	return append(t.register.Gaps(s.Limit, owedBy), t.register.EditGaps(s)...)
 }
 
 // queryGaps fetches current data, and returns the gaps (time spans in which usage may be missing) of a limit, or of all
-// limits if limit is "". For a quota with keep_usage, a member that does not respond and an unreadable Redis count as
+// limits if s.Limit is "". For a quota with keep_usage, a member that does not respond and an unreadable Redis count as
 // gaps too.
-func (t *Tracker) queryGaps(ctx context.Context, limit string, owedBy time.Time) []usage.Interval {
-	isBilled := slices.ContainsFunc(t.billedQuotas(), func(name string) bool { return limit == "" || name == limit })
+func (t *Tracker) queryGaps(ctx context.Context, s usage.Scope, owedBy time.Time) []usage.Interval {
+	isBilled := slices.ContainsFunc(t.billedQuotas(), func(name string) bool { return s.Limit == "" || name == s.Limit })
 	var unresponsive []members.Member
 	if isBilled {
 		unresponsive = t.syncWithMembers(ctx)
 	}
 	wasRead, _ := t.syncWithRedis(ctx) // a usage report only needs to read from Redis, so a failed write does not matter
-	gaps := t.knownGaps(limit, owedBy)
+	gaps := t.knownGaps(s, owedBy)
 	for _, m := range unresponsive {
 		gaps = append(gaps, usage.Unheard(m.ID))
 	}
@@ -196,6 +215,8 @@ func (t *Tracker) syncLoop(ctx context.Context) {
 				t.recordFirstWrite(redisFailing)
 				everWritten = !redisFailing
 			}
+		} else if !t.wasRead.Load() || t.Book.Protects() {
+			t.Read(ctx) // the limits of this node may lack a quota that is billed
 		}
 		select {
 		case <-ctx.Done():
@@ -219,7 +240,8 @@ func (t *Tracker) billedQuotas() (names []string) {
 // force, it renews the status even if there is no such usage. Until the node has had a quota with keep_usage, it does
 // nothing, and active is false. owing is true if the new or the previous status has unwritten usage.
 func (t *Tracker) updateStatus(force bool) (active, owing bool) {
-	hasBilled := len(t.billedQuotas()) > 0
+	t.Poll()
+	hasBilled := len(t.billedQuotas()) > 0 || t.Book.InUse()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	unbilled := t.config.Unbilled() // read under the lock, so that a newer status never contains older data
@@ -246,6 +268,7 @@ func (t *Tracker) recordFirstWrite(failed bool) {
 // serve merges another member's record of possibly missing usage into this node's copy, and responds with the result.
 func (t *Tracker) serve(theirs json.RawMessage) response {
 	t.updateStatus(true)
+	defer t.Book.Enforce()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	_ = t.register.Merge(theirs) // the sender could do nothing about an error, and still needs this node's copy
@@ -259,7 +282,7 @@ func (t *Tracker) syncWithMembers(ctx context.Context) (unresponsive []members.M
 	own := t.register.Encode()
 	t.mu.Unlock()
 	result := t.topic.Ask(ctx, own)
-	view := t.config.Cluster.Members()
+	view := t.cluster.Members()
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -297,6 +320,8 @@ func (t *Tracker) syncWithRedis(ctx context.Context) (wasRead bool, err error) {
 		if err != nil {
 			return false, err
 		}
+		t.Book.Enforce()
+		t.wasRead.Store(true)
 		if next == nil {
 			return true, nil
 		}
@@ -316,6 +341,10 @@ func (t *Tracker) mergeRecord(stored []byte, redisTime, sent time.Time) (next []
 	}
 	if err := t.register.Merge(stored); err != nil {
 		return nil, err
+	}
+	t.register.WasRead(t.wasLost(stored, sent))
+	if !t.active {
+		return nil, nil
 	}
 	next = t.register.Amend(stored)
 	if next == nil {

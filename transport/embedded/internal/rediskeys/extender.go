@@ -27,7 +27,9 @@ type Store interface {
 type Extender struct {
 	Store  Store
 	Limits func() *limits.Set // returns the current limits
-	Logger *slog.Logger
+	// MustWait reports whether the buckets of a quota may lose billed usage under its current limit. It may be nil.
+	MustWait func(name string) bool
+	Logger   *slog.Logger
 }
 
 // Run follows the limits until ctx is done. It begins with a pass over all limits that may need one, because the limits
@@ -56,6 +58,9 @@ func (e *Extender) followBilling(ctx context.Context) {
 			billing := rule.Limit.Billing()
 			if billing == previous[name] {
 				applied[name] = billing
+				continue
+			}
+			if e.MustWait != nil && e.MustWait(name) {
 				continue
 			}
 			if err := e.applyBilling(ctx, set, name, billing); err != nil {

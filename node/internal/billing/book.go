@@ -1,0 +1,258 @@
+// Package billing records under which terms each quota has counted usage, so that an edit cannot lose billed usage in
+// silence (I18).
+//
+// A bucket adopts the terms of whichever check reaches it, so the limits in force say nothing of what earlier ones have
+// done. The [Book] therefore has an era for each set of terms under which a limit was checked. Everything else follows
+// from comparing the eras with the terms in force:
+//
+//   - Terms that conflict with a billed era put its usage at risk. That is an open gap until they are undone, and
+//     --protect-usage refuses them.
+//   - An era that conflicts with the terms in force has damaged their usage. That gap stays. An edit that is undone
+//     before any check has no era, and so leaves none.
+//   - Accepting an era's gap ends its protection. --discard-usage does the same.
+//
+// The book is a state-based CRDT. It travels and is saved with the register of gaps, so a node has it before it gets any
+// bucket, and Redis has it even if no node has a disk. It is not part of the limits, since their rollback is what it
+// guards against. Dates are Unix nanoseconds.
+//
+// era.go has the data and the rules, book.go records checks, sync.go merges, gaps.go lists and accepts, and protect.go
+// serves the registry of limits.
+package billing
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/tokenring/tokenring/node/limits"
+)
+
+// A Book has the eras of all quotas of a cluster. It is safe for concurrent use, and calls nothing that locks while it
+// holds its own lock.
+type Book struct {
+	limits func() *limits.Set
+	now    func() time.Time
+	hooks  Hooks
+	wake   chan struct{} // for Run
+
+	current    atomic.Pointer[inForce]
+	hasChanges atomic.Bool // changed is not empty
+	// pins is replaced when it changes, and applied is the last value that the registry is known to have.
+	pins, applied atomic.Pointer[map[string]limits.Terms]
+
+	mu        sync.Mutex // guards the fields below, and those of all watches that are not atomic
+	histories map[string]*History
+	changed   map[string]bool // the names that the next call of Changes returns
+	restored  map[string]bool // the quotas that have buckets on disk
+	joined    bool            // this node has had the edits of its cluster
+	isUrgent  bool            // a change should not wait for the next periodic write
+}
+
+// inForce has a watch for each limit of a set. It is immutable.
+type inForce struct {
+	set     *limits.Set
+	watches map[string]*watch
+}
+
+// A watch follows one definition of a limit for as long as it is in force on this node.
+type watch struct {
+	name    string
+	terms   limits.Terms
+	billing limits.Billing
+	since   int64
+	// counted and uncounted say that such a check has been recorded since the last poll, so further ones need no lock.
+	counted, uncounted atomic.Bool
+
+	wasChecked  bool
+	wasLookedUp bool  // see findUsage
+	reopensAt   int64 // from when a check reopens its accepted era, or 0
+}
+
+// reopenAfter is how long a node may go on under terms whose era was accepted meanwhile, before that counts as new usage.
+// The edit that has discarded them may still be on its way.
+const reopenAfter = int64(time.Minute)
+
+// New returns an empty book. Both functions must not block. current returns the limits in force, and may be nil.
+func New(current func() *limits.Set, now func() time.Time) *Book {
+	b := &Book{
+		limits: current, now: now, wake: make(chan struct{}, 1),
+		histories: map[string]*History{}, changed: map[string]bool{}, restored: map[string]bool{},
+	}
+	b.current.Store(new(inForce))
+	b.pins.Store(&map[string]limits.Terms{})
+	b.applied.Store(b.pins.Load())
+	return b
+}
+
+// Checked records that a limit of a set is about to decide a check. counted is false if the check is allowed although
+// no bucket will have it.
+func (b *Book) Checked(set *limits.Set, name string, counted bool) {
+	if current := b.current.Load(); current.set == set {
+		if w := current.watches[name]; w == nil || w.flag(counted).Load() {
+			return
+		}
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := b.follow()
+	e := set.Find(limits.ID{Limit: name})
+	if e == nil {
+		return
+	}
+	w := b.current.Load().watches[name]
+	if w == nil || w.terms != e.Terms { // an edit has overtaken the check
+		w = &watch{name: name, terms: e.Terms, billing: e.Billing()}
+	}
+	b.record(w, counted, now)
+	w.flag(counted).Store(true)
+}
+
+func (w *watch) flag(counted bool) *atomic.Bool {
+	if counted {
+		return &w.counted
+	}
+	return &w.uncounted
+}
+
+// follow brings the watches up to date with the limits, and returns the date. The caller holds the lock.
+func (b *Book) follow() (now int64) {
+	now = b.now().UnixNano()
+	if b.limits == nil {
+		return now
+	}
+	before, set := b.current.Load(), b.limits()
+	if set == before.set {
+		return now
+	}
+	next := &inForce{set, make(map[string]*watch, len(before.watches))}
+	for name := range set.Names() {
+		w := before.watches[name]
+		if e := set.Find(limits.ID{Limit: name}); e != nil && (w == nil || w.terms != e.Terms) {
+			w = b.newWatch(e, w, now)
+		}
+		if w != nil {
+			next.watches[name] = w
+		}
+	}
+	for name, w := range before.watches {
+		if next.watches[name] != w {
+			b.advance(w, now)
+			b.markChanged(name) // so that other nodes get the exact end
+		}
+	}
+	b.current.Store(next)
+	return now
+}
+
+// newWatch returns the watch of a definition that replaces that of previous, which may be nil.
+func (b *Book) newWatch(e *limits.Entry, previous *watch, now int64) *watch {
+	w := &watch{name: e.Limit, terms: e.Terms, billing: e.Billing(), since: now}
+	if previous != nil && previous.billing == w.billing {
+		w.wasChecked, w.wasLookedUp, w.reopensAt = previous.wasChecked, previous.wasLookedUp, previous.reopensAt
+	} else if known := b.histories[w.name].find(w.billing); known != nil && known.isAccepted() {
+		w.reopensAt = now
+	}
+	if w.billing.Keep() > 0 {
+		b.signal()
+	}
+	return w
+}
+
+// record enters a check into the era of a watch. The caller holds the lock.
+func (b *Book) record(w *watch, counted bool, now int64) {
+	e := b.eraOf(w, now)
+	e.Adopted = w.since
+	e.Until = readableUntil(&w.terms, w.billing, now)
+	if !counted {
+		e.Uncounted = now
+	}
+	if known := b.histories[w.name].find(w.billing); known != nil && known.isAccepted() {
+		if w.reopensAt == 0 {
+			w.reopensAt = now + reopenAfter
+		}
+		if b.joined && now >= w.reopensAt {
+			e.Round, w.reopensAt = known.Round+1, 0
+		}
+	} else {
+		w.reopensAt = 0
+	}
+	isFirst := !w.wasChecked
+	w.wasChecked = true
+	b.add(w.name, e, now)
+	if isFirst && b.histories[w.name].wasBilled() {
+		b.isUrgent = true
+		b.signal()
+	}
+}
+
+// eraOf returns an era which says that the terms of a watch are in force now.
+func (b *Book) eraOf(w *watch, now int64) *era {
+	e := &era{billing: w.billing, First: now, Last: now}
+	if w.billing.Quota.IsQuota() {
+		e.Terms = w.terms
+	}
+	if b.joined {
+		e.Defined = w.since
+	}
+	if !b.hooks.Protect {
+		e.Unprotected = now
+	}
+	return e
+}
+
+// advance records the checks that have skipped the lock, and extends the era of a watch to now. It reports whether buckets
+// may have the terms of the watch. The caller holds the lock.
+func (b *Book) advance(w *watch, now int64) (hasBuckets bool) {
+	for _, counted := range []bool{true, false} {
+		if w.flag(counted).Swap(false) {
+			b.record(w, counted, now)
+		}
+	}
+	h := b.histories[w.name]
+	e := h.find(w.billing)
+	if e == nil || !b.joined {
+		return false
+	}
+	hasBuckets = w.wasChecked || h.isLatest(e) || h.protected(now) == e
+	if hasBuckets && !e.isAccepted() {
+		b.add(w.name, b.eraOf(w, now), now)
+	}
+	return hasBuckets
+}
+
+// Poll brings the book up to date. Call it at least once per second. joined says that this node has the edits of its
+// cluster. For each quota in use, onQuota gets the date of its first check, and the date up to which keep_usage has
+// discarded its periods. It must not call the book.
+func (b *Book) Poll(joined bool, onQuota func(name string, first, discarded int64)) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := b.follow()
+	if joined && !b.joined {
+		b.joined = true
+		b.signal()
+	}
+	watches := b.current.Load().watches
+	for name, h := range b.histories {
+		w := watches[name]
+		if w != nil && b.advance(w, now) && w.billing.Quota.IsQuota() {
+			oldestKept, _ := b.current.Load().set.Resolve(name, "").Limit.Period(time.Unix(0, now).Add(-w.billing.Keep()))
+			onQuota(name, h.firstQuotaCheck(), oldestKept.UnixNano())
+		}
+		if w == nil && h.isObsolete(now) {
+			delete(b.histories, name)
+		}
+		b.updatePin(name, now)
+	}
+}
+
+// InUse reports whether any quota has been billed.
+func (b *Book) InUse() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, h := range b.histories {
+		if h.wasBilled() {
+			return true
+		}
+	}
+	return false
+}

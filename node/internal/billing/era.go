@@ -1,0 +1,210 @@
+package billing
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/tokenring/tokenring/node/limits"
+)
+
+// A History has what is known of one limit. It is saved on disk and in Redis, so a later release may only add fields.
+type History struct {
+	Eras   []*era  `json:"eras"`             // at most one for each value of limits.Billing
+	Resets []reset `json:"resets,omitempty"` // sorted by period
+}
+
+// An era says when a limit was used with one value of limits.Billing. All kinds other than quotas share one era.
+type era struct {
+	billing limits.Billing
+	Terms   limits.Terms `json:"terms,omitzero"`    // the latest definition of a quota
+	Defined int64        `json:"defined,omitempty"` // when Terms came into force
+
+	First       int64 `json:"first"`                 // its first check
+	Adopted     int64 `json:"adopted,omitempty"`     // when it last came into force on a node that then had a check
+	Last        int64 `json:"last"`                  // when it was last in force after a check
+	Unprotected int64 `json:"unprotected,omitempty"` // the same on a node without --protect-usage
+	Uncounted   int64 `json:"uncounted,omitempty"`   // its last allowed check that no bucket has
+	Until       int64 `json:"until,omitempty"`       // when no report shows its usage any more
+
+	// Round counts how often the era was reopened, by a return to its terms after an acceptance. A node that has missed the
+	// acceptance stays in the old round, so it cannot bring the protection back.
+	Round    int        `json:"round,omitempty"`
+	Accepted acceptance `json:"accepted,omitzero"`
+}
+
+type acceptance struct {
+	At     int64  `json:"at"`
+	Covers int64  `json:"covers"` // the gap is open again once era.Last is later
+	By     string `json:"by,omitempty"`
+	Reason string `json:"reason"`
+}
+
+// A reset is the last reset of any key in one period.
+type reset struct {
+	Period int64  `json:"period"` // its begin
+	At     int64  `json:"at"`
+	By     string `json:"by,omitempty"`
+}
+
+// editSpread is how long an edit may take to reach all nodes of a connected cluster.
+const editSpread = int64(2 * time.Second)
+
+// longestMonth bounds a monthly period, which a new billing day can lengthen.
+const longestMonth = 63 * 24 * time.Hour
+
+// readableUntil returns until when reports show a check of the date now.
+func readableUntil(t *limits.Terms, b limits.Billing, now int64) int64 {
+	if !b.Quota.IsQuota() {
+		return 0
+	}
+	_, end := b.Quota.Period(time.Unix(0, now))
+	if t.Extras.Terms().AnchorDay != 0 {
+		return end.Add(longestMonth + min(b.Keep(), longestMonth)).UnixNano()
+	}
+	_, nextEnd := b.Quota.Period(end)
+	return end.Add(min(b.Keep(), nextEnd.Sub(end))).UnixNano()
+}
+
+func (e *era) isAccepted() bool { return e.Accepted.At != 0 }
+
+// isBilled reports whether an invoice may still need the usage of the era.
+func (e *era) isBilled(now int64) bool {
+	return e.billing.Keep() > 0 && now < e.Until && !e.isAccepted()
+}
+
+// merge adds what another node knows of the same era.
+func (e *era) merge(in *era) {
+	if in.Defined > e.Defined {
+		e.Terms, e.Defined = in.Terms, in.Defined
+	}
+	e.First = min(e.First, in.First)
+	e.Adopted = max(e.Adopted, in.Adopted)
+	e.Last = max(e.Last, in.Last)
+	e.Unprotected = max(e.Unprotected, in.Unprotected)
+	e.Uncounted = max(e.Uncounted, in.Uncounted)
+	e.Until = max(e.Until, in.Until)
+	if cmp.Or(cmp.Compare(in.Round, e.Round), cmp.Compare(in.Accepted.Covers, e.Accepted.Covers)) > 0 {
+		e.Round, e.Accepted = in.Round, in.Accepted
+	}
+}
+
+// find returns the era with some settings, or nil. h may be nil.
+func (h *History) find(b limits.Billing) *era {
+	if h == nil {
+		return nil
+	}
+	for _, e := range h.Eras {
+		if e.billing == b {
+			return e
+		}
+	}
+	return nil
+}
+
+// has reports whether an era meets a condition. h may be nil.
+func (h *History) has(condition func(*era) bool) bool {
+	return h != nil && slices.ContainsFunc(h.Eras, condition)
+}
+
+// isLatest reports whether no other era has had a check since e came into force.
+func (h *History) isLatest(e *era) bool {
+	return !h.has(func(other *era) bool { return other.Adopted > e.Adopted })
+}
+
+func (h *History) wasBilled() bool {
+	return h.has(func(e *era) bool { return e.billing.Keep() > 0 })
+}
+
+// firstQuotaCheck returns when the limit first counted usage, or 0 if it never was a quota.
+func (h *History) firstQuotaCheck() (first int64) {
+	for _, e := range h.Eras {
+		if e.billing.Quota.IsQuota() {
+			first = min(cmp.Or(first, e.First), e.First)
+		}
+	}
+	return first
+}
+
+// isObsolete reports whether the history of a deleted limit can be forgotten.
+func (h *History) isObsolete(now int64) bool {
+	matters := func(e *era) bool { return e.Until != 0 && now < max(e.Until, e.Last+int64(longestMonth)) }
+	return !h.has(matters)
+}
+
+// protected returns the era whose terms --protect-usage keeps in force, or nil. Of conflicting eras that is the oldest,
+// since the others stem from nodes that did not know of it. h may be nil.
+func (h *History) protected(now int64) (oldest *era) {
+	if h == nil {
+		return nil
+	}
+	isCandidate := func(e *era) bool { return e.isBilled(now) && !h.isReplaced(e) }
+	for _, e := range h.Eras {
+		if isCandidate(e) && (oldest == nil || e.First < oldest.First) {
+			oldest = e
+		}
+	}
+	for _, e := range h.Eras {
+		if isCandidate(e) && oldest.billing.Conflict(e.billing) == "" { // it has a longer keep_usage
+			oldest = e
+		}
+	}
+	return oldest
+}
+
+// isReplaced reports whether nodes without protection have moved on from an era. Turning protection on must not undo that
+// edit, which would erase the usage since.
+func (h *History) isReplaced(e *era) bool {
+	return h.has(func(other *era) bool {
+		return other.Unprotected > e.Last+editSpread && e.billing.Conflict(other.billing) != ""
+	})
+}
+
+// risk returns the field in which the terms in force lose the billed usage of an era, or "".
+func (e *era) risk(w *watch, now int64) string {
+	if !e.isBilled(now) {
+		return ""
+	}
+	field := e.billing.Conflict(w.billing)
+	if field == "timezone" && !w.terms.EndsPeriodOf(&e.Terms, time.Unix(0, e.Last)) {
+		return ""
+	}
+	return field
+}
+
+// movesUsage reports whether a conflict in a field changes which bucket or period has the usage, and not only how long
+// it is kept.
+func movesUsage(field string) bool {
+	return field == "quota" || field == "secret" || field == "colocate_with"
+}
+
+// damage returns the dates between which reports under the quota in force may lack checks because of an era. to is 0 if
+// they lack none. Periods that a shorter keep_usage has discarded are left to the register of gaps: see Book.Poll.
+func (h *History) damage(e *era, w *watch) (from, to int64) {
+	own := h.find(w.billing)
+	cameBetween := own != nil && e.ranAfter(own.First)
+	isBilled := w.billing.Keep() > 0
+	field := e.billing.Conflict(w.billing)
+	hasOtherKeys := e.billing.Secret != w.billing.Secret || e.billing.ColocateWith != w.billing.ColocateWith
+	switch {
+	case !e.billing.Quota.IsQuota():
+		if first := h.firstQuotaCheck(); first != 0 && e.ranAfter(first) { // a limit that only later became a quota lacks nothing
+			return 0, e.Last
+		}
+		return 0, 0
+	case hasOtherKeys, field == "quota" && e.billing.Keep() > 0:
+		return 0, e.Last
+	case !isBilled:
+		return 0, 0
+	case cameBetween && (field == "quota" || e.Terms.EndsPeriodOf(&w.terms, time.Unix(0, e.Adopted))):
+		return 0, e.Last
+	case field == "quota": // the edit has carried over the usage of the last period, but not that of earlier ones
+		if begin, _ := e.billing.Quota.Period(time.Unix(0, e.Last)); begin.UnixNano() > e.First {
+			return 0, max(begin.UnixNano(), e.Uncounted)
+		}
+	}
+	return e.First, e.Uncounted
+}
+
+// ranAfter reports whether the era was in force after a date, for another reason than an edit that was still spreading.
+func (e *era) ranAfter(date int64) bool { return e.Adopted >= date || e.Last > date+editSpread }

@@ -1,0 +1,170 @@
+package billing
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/node/usage"
+)
+
+// id names the gap of an era for operators. It is the same on all nodes.
+func (e *era) id(name string) string {
+	subject := fmt.Sprintln(name, e.billing.Quota.Kind(), e.billing.Keep(), e.billing.Secret, e.billing.ColocateWith, e.Round)
+	return fmt.Sprintf("%010x", xxhash.Sum64String(subject)>>24)
+}
+
+// interval returns the gap of an era as reports list it.
+func (e *era) interval(name string, from, to int64) usage.Interval {
+	in := usage.Interval{Reason: usage.NotKept, From: from, To: to, ID: e.id(name)}
+	if a := e.Accepted; e.Last <= a.Covers {
+		in.Accepted = usage.Acceptance{At: a.At, By: a.By, Reason: a.Reason}
+	}
+	return in
+}
+
+// watchOf returns the watch of a limit, or an empty one if it is deleted.
+func (b *Book) watchOf(name string) *watch {
+	return cmp.Or(b.current.Load().watches[name], &watch{name: name})
+}
+
+// Gaps returns what the reports of a limit may lack because of edits and resets.
+func (b *Book) Gaps(name string) (all []usage.Interval) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := b.follow()
+	h, w := b.histories[name], b.watchOf(name)
+	if h == nil {
+		return nil
+	}
+	for _, e := range h.Eras {
+		if e.billing == w.billing {
+			continue
+		}
+		from, to := h.damage(e, w)
+		if movesUsage(e.risk(w, now)) { // the report may not even have the period that its reader expects
+			from, to = 0, now
+		}
+		if to != 0 {
+			all = append(all, e.interval(name, from, min(to, now)))
+		}
+	}
+	for _, r := range h.Resets {
+		accepted := usage.Acceptance{At: r.At, By: r.By, Reason: "a key was reset"}
+		all = append(all, usage.Interval{Reason: usage.NotKept, From: r.Period, To: r.At, Accepted: accepted})
+	}
+	return all
+}
+
+// AtRisk returns a gap for each era whose billed usage the limits in force lose. Such a limit may have no reports now.
+func (b *Book) AtRisk() (all []usage.OpenGap) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := b.follow()
+	for name, h := range b.histories {
+		w := b.watchOf(name)
+		for _, e := range h.Eras {
+			if field := e.risk(w, now); field != "" {
+				all = append(all, h.explain(e, w, field, now))
+			}
+		}
+	}
+	return all
+}
+
+// explain returns the gap of an era that is at risk through a field.
+func (h *History) explain(e *era, w *watch, field string, now int64) usage.OpenGap {
+	change := "has another " + field
+	switch {
+	case w.since == 0:
+		change = "is deleted"
+	case field == "quota":
+		change = "has another kind or period"
+	case field == "keep_usage":
+		change = "has lost or shortened its keep_usage"
+	}
+	begin, _ := e.billing.Quota.Period(time.Unix(0, e.Last))
+	g := usage.OpenGap{
+		Interval: e.interval(w.name, begin.UnixNano(), now),
+		Limits:   []string{w.name},
+		Message:  fmt.Sprintf("usage that was billed as %s, keep_usage %s, is not kept, since the limit %s", e.Terms.String(), e.Terms.Extras.Terms().KeepUsage, change),
+		Remedy:   "If that is a mistake, restore the limit now: each check and the end of the period can erase usage. Otherwise accept the gap.",
+	}
+	if own := h.find(w.billing); own != nil && own.isBilled(now) && own.First < e.First {
+		g.Remedy = "The limit is back at its earlier terms. Make sure that all nodes have them, and accept the gap."
+	}
+	return g
+}
+
+// IsAtRisk reports whether the terms of a limit lose its billed usage. Idle buckets must not adopt them then, so that
+// undoing the edit still saves their usage.
+func (b *Book) IsAtRisk(name string) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := b.follow()
+	e := b.histories[name].protected(now)
+	if e != nil && e.risk(b.watchOf(name), now) == "" {
+		return false
+	}
+	return b.histories[name].has(func(e *era) bool { return e.risk(b.watchOf(name), now) != "" })
+}
+
+// Accept records that an operator accepts the gap with an id, and returns it. It reports false if the book has no such gap.
+func (b *Book) Accept(id, by, reason string) (usage.Interval, bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := b.follow()
+	for name, h := range b.histories {
+		for _, e := range h.Eras {
+			if e.billing != b.watchOf(name).billing && e.id(name) == id {
+				b.accept(name, e, by, reason, now)
+				return e.interval(name, 0, min(e.Last, now)), true
+			}
+		}
+	}
+	return usage.Interval{}, false
+}
+
+// acceptSlack is how long an accepted era may go on, while a command saves its acceptance and then sends its edit.
+const acceptSlack = int64(5 * time.Second)
+
+func (b *Book) accept(name string, e *era, by, reason string, now int64) {
+	if e.Last <= e.Accepted.Covers {
+		return
+	}
+	accepted := *e
+	accepted.Accepted = acceptance{At: now, Covers: max(e.Last, now) + acceptSlack, By: by, Reason: reason}
+	b.add(name, &accepted, now)
+}
+
+// FoundStrays records that a report has met buckets under other keys or in other partitions, for which it has no gap. An
+// earlier release has made that edit. With an era, the gap can be listed and accepted.
+func (b *Book) FoundStrays(name string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := b.follow()
+	w := b.watchOf(name)
+	other := limits.Terms{Quota: w.terms.Quota, Secret: !w.terms.Secret} // any terms with other keys will do
+	b.add(name, &era{billing: other.Billing(), Terms: other, First: now, Last: now}, now)
+}
+
+// RecordReset lists an accepted gap in the reports of a limit's current period. Call it before billed usage is reset.
+func (b *Book) RecordReset(name, by string) error {
+	b.mu.Lock()
+	now := b.follow()
+	quota := b.watchOf(name).billing.Quota
+	if e := b.histories[name].protected(now); e != nil {
+		quota = e.billing.Quota
+	}
+	r := reset{At: now, By: by}
+	if quota.IsQuota() {
+		begin, _ := quota.Period(time.Unix(0, now))
+		r.Period = begin.UnixNano()
+	}
+	b.addReset(name, r)
+	b.mu.Unlock()
+	return b.Publish()
+}

@@ -1,0 +1,193 @@
+package billing
+
+import (
+	"context"
+	"maps"
+	"time"
+
+	"github.com/tokenring/tokenring/node/limits"
+)
+
+// Hooks connect a Book with the rest of its node. The functions are called without the book's lock, and may be nil.
+type Hooks struct {
+	Protect bool // the node runs with --protect-usage
+	// OnBilled is called when the result of Billed has changed.
+	OnBilled func()
+	// Publish saves the book, and sends it to the other nodes.
+	Publish func(context.Context) error
+	// Await waits for the latest books of the other nodes.
+	Await func(context.Context)
+	// HasUsage reports whether a report of a limit has any row.
+	HasUsage func(ctx context.Context, name string) bool
+}
+
+// Connect sets the hooks. Call it before the node starts.
+func (b *Book) Connect(h Hooks) { b.hooks = h }
+
+// Protects reports whether the node runs with --protect-usage.
+func (b *Book) Protects() bool { return b.hooks.Protect }
+
+// Billed implements [limits.BilledUsage].
+func (b *Book) Billed() map[string]limits.Terms { return *b.pins.Load() }
+
+// IsBilled reports whether a limit has keep_usage, or still has usage from a time when it had.
+func (b *Book) IsBilled(name string) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := b.follow()
+	return b.watchOf(name).billing.Keep() > 0 || b.histories[name].has(func(e *era) bool { return e.isBilled(now) })
+}
+
+// updatePin brings the result of Billed up to date for one limit. The caller holds the lock.
+func (b *Book) updatePin(name string, now int64) {
+	var terms limits.Terms
+	e := b.histories[name].protected(now)
+	if e != nil {
+		terms = e.Terms
+	}
+	if b.Billed()[name] == terms {
+		return
+	}
+	pins := maps.Clone(b.Billed())
+	pins[name] = terms
+	if e == nil {
+		delete(pins, name)
+	}
+	b.pins.Store(&pins)
+	b.signal()
+}
+
+// Enforce returns once the limits in force respect all usage in the book. Call it without any lock, after a Merge and
+// before the buckets of its sender are used.
+func (b *Book) Enforce() {
+	if pins := b.pins.Load(); pins != b.applied.Load() && b.hooks.Protect {
+		b.hooks.OnBilled()
+		b.applied.Store(pins)
+	}
+}
+
+func (b *Book) signal() {
+	select {
+	case b.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Run does the work that a check or a poll must not wait for, until ctx is done.
+func (b *Book) Run(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-b.wake:
+		}
+		b.Enforce()
+		b.mu.Lock()
+		isUrgent := b.isUrgent
+		b.isUrgent = false
+		b.mu.Unlock()
+		if isUrgent && b.hooks.Publish != nil {
+			_ = b.hooks.Publish(ctx) // the periodic writes and heartbeats try again
+		}
+		b.findUsage(ctx, false)
+	}
+}
+
+// lookupTimeout bounds the wait of a command for other nodes.
+const lookupTimeout = 5 * time.Second
+
+// Publish implements [limits.BilledUsage].
+func (b *Book) Publish() error {
+	if b.hooks.Publish == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
+	defer cancel()
+	return b.hooks.Publish(ctx)
+}
+
+// Refresh implements [limits.BilledUsage].
+func (b *Book) Refresh() {
+	if b.hooks.Await == nil || len(b.unrecorded(true)) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
+	defer cancel()
+	b.hooks.Await(ctx)
+	b.findUsage(ctx, true)
+}
+
+// findUsage records usage that was counted by an earlier release, or before keep_usage was set or raised. Unless again is
+// set, it looks at each definition once.
+func (b *Book) findUsage(ctx context.Context, again bool) {
+	for _, w := range b.unrecorded(again) {
+		if b.hooks.HasUsage != nil && b.hooks.HasUsage(ctx, w.name) {
+			b.mu.Lock()
+			if now := b.follow(); b.watchOf(w.name).billing == w.billing {
+				b.record(b.watchOf(w.name), true, now)
+			}
+			b.mu.Unlock()
+		}
+	}
+}
+
+// unrecorded returns the billed quotas that may have usage which the book lacks.
+func (b *Book) unrecorded(again bool) (all []*watch) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := b.follow()
+	for name, w := range b.current.Load().watches {
+		h := b.histories[name]
+		isDue := again || (b.joined && !w.wasLookedUp)
+		if w.billing.Keep() == 0 || !isDue {
+			continue
+		}
+		w.wasLookedUp = true
+		e := h.protected(now)
+		isRecorded := e != nil && e.billing == w.billing
+		// Without protection, the terms may be a mistake that no bucket has adopted yet, and must not get an era.
+		isTrusted := b.hooks.Protect || !h.isShared()
+		if !isRecorded && isTrusted {
+			all = append(all, w)
+		}
+	}
+	return all
+}
+
+// Restored says that the disk has buckets of a quota. Call it before Resume.
+func (b *Book) Restored(name string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.restored[name] = true
+}
+
+// Resume implements [limits.BilledUsage]. It gives an era to the buckets that an earlier release has saved.
+func (b *Book) Resume(lastRun *limits.Set) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := b.now().UnixNano()
+	for name := range b.restored {
+		e := lastRun.Find(limits.ID{Limit: name})
+		if e == nil || e.Quota == "" || b.histories[name].isShared() {
+			continue
+		}
+		const longAgo = 1 // 0 is no date
+		billing := e.Billing()
+		b.add(name, &era{billing: billing, Terms: e.Terms, First: longAgo, Last: now, Until: readableUntil(&e.Terms, billing, now)}, now)
+	}
+	clear(b.restored)
+}
+
+// Discard implements [limits.BilledUsage].
+func (b *Book) Discard(next *limits.Entry, by string) (found bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := b.follow()
+	for _, e := range b.history(next.Limit).Eras {
+		if e.billing.Keep() > 0 && !e.isAccepted() && e.billing.Conflict(next.Billing()) != "" {
+			b.accept(next.Limit, e, by, "--discard-usage", now)
+			found = true
+		}
+	}
+	return found
+}

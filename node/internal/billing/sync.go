@@ -1,0 +1,136 @@
+package billing
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+)
+
+// maxResets is for how many periods resets are remembered. With billing days, a report reaches back that far.
+const maxResets = 5
+
+// add merges an era into the history of a limit. The caller holds the lock.
+func (b *Book) add(name string, in *era, now int64) {
+	h := b.history(name)
+	e := h.find(in.billing)
+	if e == nil {
+		h.Eras = append(h.Eras, in)
+	} else {
+		before := *e
+		e.merge(in)
+		if step := h.precision(e, now); before.rounded(step) == e.rounded(step) {
+			return
+		}
+	}
+	b.markChanged(name)
+	b.updatePin(name, now)
+}
+
+func (b *Book) history(name string) *History {
+	if b.histories[name] == nil {
+		b.histories[name] = new(History)
+	}
+	return b.histories[name]
+}
+
+// precision returns how exactly other nodes need the dates of an era that grow all the time. They only matter once the era
+// is a gap.
+func (h *History) precision(e *era, now int64) time.Duration {
+	isHarmed := func(other *era) bool { return other.isBilled(now) && other.billing.Conflict(e.billing) != "" }
+	if e.isAccepted() || h.has(isHarmed) {
+		return time.Second
+	}
+	return time.Minute
+}
+
+// rounded returns a value for comparisons that ignore changes of less than a step.
+func (e era) rounded(step time.Duration) era {
+	e.Last /= int64(step)
+	e.Unprotected /= int64(step)
+	e.Uncounted /= int64(step)
+	return e
+}
+
+// addReset merges a reset into the history of a limit. The caller holds the lock.
+func (b *Book) addReset(name string, in reset) {
+	h := b.history(name)
+	all := append(slices.Clone(h.Resets), in)
+	slices.SortStableFunc(all, func(x, y reset) int { return cmp.Or(cmp.Compare(x.Period, y.Period), cmp.Compare(y.At, x.At)) })
+	all = slices.CompactFunc(all, func(x, y reset) bool { return x.Period == y.Period })
+	all = all[max(0, len(all)-maxResets):]
+	if !slices.Equal(all, h.Resets) {
+		h.Resets = all
+		b.markChanged(name)
+	}
+}
+
+// isShared reports whether other nodes need a history, which may be nil. They need none of a limit that never was a quota.
+func (h *History) isShared() bool { return h != nil && (h.firstQuotaCheck() != 0 || len(h.Resets) > 0) }
+
+func (b *Book) markChanged(name string) {
+	if b.histories[name].isShared() {
+		b.changed[name] = true
+		b.hasChanges.Store(true)
+	}
+}
+
+// Changes returns the limits whose histories have changed since the last call.
+func (b *Book) Changes() []string {
+	if !b.hasChanges.Load() {
+		return nil
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	names := slices.Collect(maps.Keys(b.changed))
+	clear(b.changed)
+	b.hasChanges.Store(false)
+	return names
+}
+
+// Histories are those of several limits, by name.
+type Histories map[string]History
+
+// Export returns copies of the histories that includes selects, or of all if that is nil.
+func (b *Book) Export(includes func(name string) bool) Histories {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	all := Histories{}
+	for name, h := range b.histories {
+		if !h.isShared() || (includes != nil && !includes(name)) {
+			continue
+		}
+		copied := History{Resets: h.Resets}
+		for _, e := range h.Eras {
+			copied.Eras = append(copied.Eras, new(*e))
+		}
+		all[name] = copied
+	}
+	return all
+}
+
+// Merge adds what another book has exported.
+func (b *Book) Merge(all Histories) {
+	if len(all) == 0 {
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := b.now().UnixNano()
+	for name, h := range all {
+		for _, in := range h.Eras {
+			if in == nil {
+				continue
+			}
+			e := *in
+			e.billing = e.Terms.Billing()
+			isUnknown := e.Terms.Quota != "" && !e.billing.Quota.IsQuota() // such as a time zone that this host lacks
+			if !isUnknown {
+				b.add(name, &e, now)
+			}
+		}
+		for _, r := range h.Resets {
+			b.addReset(name, r)
+		}
+	}
+}

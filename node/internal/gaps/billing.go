@@ -1,0 +1,78 @@
+package gaps
+
+import (
+	"time"
+
+	"github.com/tokenring/tokenring/node/internal/billing"
+	"github.com/tokenring/tokenring/node/usage"
+)
+
+// This file has what the register knows of the life of quotas: the book of their terms, which it carries to other nodes
+// and to the disk, and the date at which its records begin.
+
+// Carry makes a book travel with the register. Call it before any other method.
+func (r *Register) Carry(b *billing.Book) { r.book = b }
+
+// collectBook gives a version to the changes of the book.
+func (r *Register) collectBook() {
+	for _, name := range r.book.Changes() {
+		r.version++
+		r.bookChanged, r.historyChanged[name] = r.version, r.version
+	}
+}
+
+// historiesAfter returns the histories that have changed after a version.
+func (r *Register) historiesAfter(after Version) billing.Histories {
+	if r.bookChanged <= after {
+		return nil
+	}
+	return r.book.Export(func(name string) bool { return r.historyChanged[name] > after })
+}
+
+// editGaps returns what a report may lack because of the terms that its limit has had.
+func (r *Register) editGaps(s usage.Scope) []usage.Interval {
+	all := r.book.Gaps(s.Limit)
+	g, created := r.discardOf(s.Limit), r.facts.Created[s.Limit]
+	isDiscarded := s.Ended != 0 && g.To >= s.Ended && !r.isFuture(g.To)
+	existed := created < s.Ended || r.isFuture(created)
+	if isDiscarded && existed {
+		all = append(all, r.show([]gap{g})...)
+	}
+	return all
+}
+
+// CountedSince returns the date at which the records of this cluster begin.
+func (r *Register) CountedSince() int64 {
+	if r.facts.Began == 0 {
+		return r.firstRecord()
+	}
+	return max(r.facts.Began, r.facts.Wiped)
+}
+
+// firstRecord returns the begin of the oldest run, or the date of buckets that a release without a register has saved.
+func (r *Register) firstRecord() int64 {
+	first := earliest(r.self.Began, r.countedAt)
+	for _, x := range r.runs {
+		if hasComparedClock := x.Partitions > 0 || x.Stopped; hasComparedClock {
+			first = min(first, x.Began)
+		}
+	}
+	return first
+}
+
+// begin records that the cluster has counted since a date, which is 0 for none. The result is in whole seconds, and stays
+// when runs are pruned or their clocks drift.
+func (r *Register) begin(date int64) {
+	date -= date % int64(time.Second)
+	if date != 0 && (r.facts.Began == 0 || date < r.facts.Began) {
+		r.facts.Began = date
+		r.touchFacts()
+	}
+}
+
+func (r *Register) wipe(date int64) {
+	if date > r.facts.Wiped {
+		r.facts.Wiped = date
+		r.touchFacts()
+	}
+}

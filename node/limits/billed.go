@@ -1,0 +1,110 @@
+package limits
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+)
+
+// This file says which changes of a limit lose its billed usage. protection.go refuses them.
+
+// Billing has the settings of a limit on which its recorded usage depends. It can be compared with ==, and is zero for
+// a limit that is deleted or is no quota.
+type Billing struct {
+	Quota        bucket.Limit // a quota of one token, with the limit's period, time zone and keep_usage
+	Secret       bool
+	ColocateWith string
+}
+
+// Billing returns the settings of a limit on which its recorded usage depends.
+func (t *Terms) Billing() Billing {
+	if t.Quota == "" {
+		return Billing{}
+	}
+	_, period, _, err := parseQuota(t.Quota, t.Timezone)
+	if err != nil {
+		return Billing{}
+	}
+	quota, _ := bucket.NewQuota(1, period) // cannot fail for one token
+	keep := t.Extras.fields().keepUsage.Value()
+	return Billing{withBilling(quota, bucket.Billing{Keep: keep}), t.Secret, t.colocateWith()}
+}
+
+// Keep returns keep_usage, or 0 if the limit is not billed.
+func (b Billing) Keep() time.Duration { return b.Quota.Billing().Keep }
+
+// unit returns the length or the name of the period without its time zone, or "" if the limit is no quota.
+func (b Billing) unit() string {
+	if !b.Quota.IsQuota() {
+		return ""
+	}
+	return strings.Fields(b.Quota.Kind())[1]
+}
+
+// Conflict returns the first field in which next may lose usage that was counted under b, or "" if there is none:
+// "quota" for another kind or period, "secret", "colocate_with", "keep_usage" or "timezone".
+func (b Billing) Conflict(next Billing) (field string) {
+	switch {
+	case b == next:
+	case b.unit() != next.unit():
+		return "quota"
+	case b.Secret != next.Secret:
+		return "secret"
+	case b.ColocateWith != next.ColocateWith:
+		return "colocate_with"
+	case b.Keep() > next.Keep():
+		return "keep_usage"
+	case b.Quota.Kind() != next.Quota.Kind():
+		return "timezone"
+	}
+	return ""
+}
+
+// EndsPeriodOf reports whether an edit from before to t at a given time ends the current period of some key, because
+// the new time zone is already in the next period.
+func (t *Terms) EndsPeriodOf(before *Terms, at time.Time) bool {
+	return new(t.fields()).endsPeriodOf(new(before.fields()), at)
+}
+
+// A BilledUsageError says that a definition of a limit is refused, because it would lose billed usage.
+type BilledUsageError struct {
+	Limit string
+	// Field is a result of [Billing.Conflict], or "name" if the limit would be deleted.
+	Field string
+	// Problem says what the change would do, and what is expected instead.
+	Problem string
+	inFile  bool
+}
+
+func (e *BilledUsageError) Error() string {
+	way := "repeat the command with --discard-usage"
+	switch {
+	case e.inFile && e.Field == "name":
+		way = "run tokenring limits rm " + e.Limit + " --discard-usage"
+	case e.inFile:
+		way = "run tokenring limits apply FILE --discard-usage"
+	}
+	return fmt.Sprintf("limit %q has billed usage: %s. To give that usage up, export it with tokenring usage, and %s", e.Limit, e.Problem, way)
+}
+
+// billingConflict returns an error if the definition next would lose usage that was billed under the terms billed.
+func billingConflict(billed *Terms, next *Entry) *BilledUsageError {
+	field := billed.Billing().Conflict(next.Billing())
+	if field == "" {
+		return nil
+	}
+	problem := map[string]string{
+		"quota":         "quota: another kind or period would erase it: expected the period of " + billed.Quota + ", or a new limit with another name",
+		"secret":        fmt.Sprint("secret: a change would separate each key from its usage: expected ", billed.Secret),
+		"colocate_with": "colocate_with: a change would leave it behind: expected colocate_with on the other limit instead",
+		"keep_usage":    "keep_usage: removing or shortening it would discard periods early: expected at least " + billed.Extras.Terms().KeepUsage,
+		"timezone":      "timezone: a change moves its periods, and may end one early: expected " + cmp.Or(billed.Timezone, "UTC"),
+	}[field]
+	if next.Deleted {
+		field, problem = "name", "without the limit, no report would show it: expected the limit to stay, with its quota and keep_usage"
+	}
+	return &BilledUsageError{Limit: next.Limit, Field: field, Problem: problem}
+}

@@ -1,0 +1,304 @@
+package limits
+
+import (
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/tokenring/tokenring/bucket"
+)
+
+// This file protects billed usage from edits (I18), in two steps:
+//
+//   - A command or a limits file that conflicts with billed usage is refused, and changes nothing.
+//   - A conflicting definition can still arrive, from a node that did not know of the usage. It is stored and replicated
+//     like any other, but the limit is pinned: it keeps the definition under which the usage was billed.
+//
+// A pin is not an edit. So it cannot race with a command that discards the usage, and older releases see nothing of it.
+
+// BilledUsage knows which limits have billed usage. Only Refresh and Publish are called without the registry's lock.
+type BilledUsage interface {
+	// Billed returns, by limit name, the definitions under which usage is billed. The map is never modified.
+	Billed() map[string]Terms
+	// Refresh waits for usage that other nodes have just counted.
+	Refresh()
+	// Resume receives the limits of the last run, to which the restored buckets belong.
+	Resume(*Set)
+	// Discard gives up the usage that conflicts with a definition, and reports whether there was any.
+	Discard(next *Entry, by string) bool
+	// Publish saves what Discard has done, and sends it to the other nodes.
+	Publish() error
+}
+
+// usagePolicy says how the edits through one view of a Registry treat billed usage.
+type usagePolicy struct {
+	protects    bool
+	onDiscard   func(limit string) // nil unless conflicting usage is discarded
+	assumesUsed bool               // each quota with keep_usage counts as used: see withCurrentUsage
+}
+
+// Protecting returns a view of the registry whose commands fail with a [BilledUsageError] instead of losing billed
+// usage, even without RegistryConfig.ProtectUsage.
+func (r *Registry) Protecting() *Registry {
+	view := *r
+	view.usage = usagePolicy{protects: true}
+	return &view
+}
+
+// Discarding returns a view of the registry whose commands give up the billed usage that they conflict with. Reports
+// list that as an accepted gap. observe is called for each such limit, under the registry's lock.
+func (r *Registry) Discarding(observe func(limit string)) *Registry {
+	view := *r
+	view.usage = usagePolicy{onDiscard: observe}
+	return &view
+}
+
+// withCurrentUsage runs an edit. If its result depends on whether a quota has usage, that is first looked up in the
+// cluster, which must happen without the lock.
+func (r *Registry) withCurrentUsage(edit func(*Registry) error) error {
+	if r.config.Usage == nil || (!r.usage.protects && r.usage.onDiscard == nil) {
+		return edit(r)
+	}
+	cautious := *r
+	cautious.usage.assumesUsed = true
+	err := edit(&cautious)
+	if _, depends := errors.AsType[*BilledUsageError](err); !depends {
+		return err
+	}
+	r.config.Usage.Refresh()
+	return edit(r)
+}
+
+// checkBilledUsage returns an error if an edit would lose billed usage that has to stay. The caller holds the lock.
+func (r *Registry) checkBilledUsage(proposed []Entry, origin string) error {
+	for i := range proposed {
+		e := &proposed[i]
+		if e.Key != "" {
+			continue
+		}
+		for _, billed := range r.protectedTerms(e.Limit) {
+			if err := billingConflict(&billed, e); err != nil {
+				err.inFile = origin == FromFile
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// protectedTerms returns the definitions of a limit with which an edit must not conflict. The caller holds the lock.
+func (r *Registry) protectedTerms(name string) (all []Terms) {
+	if current := r.set.definition(name); r.usage.assumesUsed && current != nil && current.keepsUsage() {
+		all = append(all, *current)
+	}
+	if r.usage.protects && r.config.Usage != nil {
+		if billed, ok := r.config.Usage.Billed()[name]; ok {
+			all = append(all, billed)
+		}
+	}
+	return all
+}
+
+// discardUsage gives up the billed usage that the edits conflict with, if this view does that. The caller holds the lock.
+func (r *Registry) discardUsage(edits []Entry, by string) {
+	if r.usage.onDiscard == nil || r.config.Usage == nil {
+		return
+	}
+	for i := range edits {
+		if e := &edits[i]; e.Key == "" && r.config.Usage.Discard(e, by) {
+			r.usage.onDiscard(e.Limit)
+		}
+	}
+}
+
+// publishDiscards runs before edits are sent, so that other nodes do not pin the limits whose usage was discarded.
+func (r *Registry) publishDiscards() {
+	if r.usage.onDiscard == nil || r.config.Usage == nil {
+		return
+	}
+	if err := r.config.Usage.Publish(); err != nil {
+		r.config.Logger.Warn("the discarding of billed usage is not saved yet, so a restart may protect that usage again", "error", err)
+	}
+}
+
+// FollowUsage pins the limits that have billed usage, if RegistryConfig.ProtectUsage is set. Call it after Restore, and
+// whenever the result of BilledUsage.Billed has changed.
+func (r *Registry) FollowUsage() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.followsUsage = r.config.ProtectUsage && r.config.Usage != nil
+	if !maps.Equal(r.pins(), r.set.pins) {
+		r.publish(r.set.with(nil, r.pins()))
+	}
+}
+
+// pins returns the definitions that the limits must not conflict with. The caller holds the lock.
+func (r *Registry) pins() map[string]Terms {
+	if !r.followsUsage {
+		return nil
+	}
+	return r.config.Usage.Billed()
+}
+
+// Refusal returns a [BilledUsageError] if this node has refused the limits file that it started with, or the current
+// definition of a limit. Otherwise it returns nil.
+func (r *Registry) Refusal() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.fileRefusal != nil {
+		return r.fileRefusal
+	}
+	for _, name := range r.set.names {
+		if l := r.set.limits[name]; l.refused != nil {
+			return l.refused.err
+		}
+	}
+	return nil
+}
+
+// FallBack replaces the limits file that this node has started with, if that conflicts with billed usage. fetch returns
+// another node's file that passes its argument. Call FallBack after FollowUsage, and before the node starts.
+func (r *Registry) FallBack(fetch func(check func(*Set) error) (*Set, error)) {
+	set := r.Set()
+	check := func(file *Set) error {
+		pinned := file.with(nil, set.pins)
+		for _, name := range set.names {
+			inForce, inFile := set.limits[name], pinned.limits[name]
+			if inForce.entry.Version == 0 && inFile != nil && inFile.refused != nil {
+				return inFile.refused.err
+			}
+		}
+		return nil
+	}
+	refusal := check(set)
+	if refusal == nil {
+		return
+	}
+	file, err := fetch(check)
+	if err != nil {
+		return // the pins protect the usage, and the rest of this node's file is the best there is
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.refuseFile(refusal, file)
+	if err := r.saveFile(); err != nil {
+		r.onError(err)
+	}
+}
+
+// checkChangedFile returns an error if the changes of the limits file since the last run would lose billed usage. It
+// judges them as a reload would. saved has the entries of that run's file. The caller holds the lock.
+func (r *Registry) checkChangedFile(saved, edits []Entry) error {
+	if r.config.Usage == nil || len(saved) == 0 {
+		return nil
+	}
+	old := fileOf(withoutOverrides(saved), r.config.OnFailure)
+	lastRun := NewRegistry(RegistryConfig{Read: old, OnFailure: r.config.OnFailure})
+	lastRun.set = old.With(withoutOverrides(edits))
+	r.config.Usage.Resume(lastRun.set)
+
+	var definitions []Entry
+	for name := range r.file.Names() {
+		definitions = append(definitions, r.file.limits[name].entry)
+	}
+	lastRun.file = newSet(definitions, r.config.OnFailure)
+	changes, _ := lastRun.fileEdits(old, differences(old, lastRun.file, lastRun.set))
+	return r.checkBilledUsage(changes, FromFile)
+}
+
+func withoutOverrides(entries []Entry) (limits []Entry) {
+	for i := range entries {
+		if entries[i].Key == "" {
+			limits = append(limits, entries[i])
+		}
+	}
+	return limits
+}
+
+// refuseFile continues as if the node had started with lastGood instead of its own file. The caller holds the lock.
+func (r *Registry) refuseFile(reason error, lastGood *Set) {
+	r.config.Logger.Error("starting with the last good limits, since the limits file is refused: correct the file", "error", reason)
+	lastGood.saved = true
+	r.file, r.fileRefusal = lastGood, reason
+	var hidden []Entry
+	for _, l := range r.set.limits {
+		if e := l.lastWithBuckets; e != nil && e.Version > 0 {
+			hidden = append(hidden, *e)
+		}
+	}
+	set := lastGood.withHidden(hidden).with(slices.Collect(r.set.edits()), r.pins())
+	set.inRedis = r.config.InRedis
+	r.publish(set)
+}
+
+// logRefusals logs the definitions that are refused in the set next, and were not before. The caller holds the lock.
+func (r *Registry) logRefusals(next *Set) {
+	for name := range next.pins {
+		was, is := r.set.limits[name], next.limits[name]
+		isKnown := was != nil && was.refused != nil
+		if is != nil && is.refused != nil && !isKnown {
+			r.config.Logger.Error("the definition of a limit is refused, so it keeps the one under which its usage was billed: "+
+				"correct the limits file, or run tokenring limits apply", "limit", name, "error", is.refused.err)
+		}
+	}
+}
+
+// A refusedEntry is a definition of a limit that is replicated, but not in force.
+type refusedEntry struct {
+	entry Entry // zero if the limit was never defined
+	err   *BilledUsageError
+}
+
+// written returns the newest definition of the limit, even if it is refused.
+func (l *limit) written() *Entry {
+	if l.refused != nil {
+		return &l.refused.entry
+	}
+	return &l.entry
+}
+
+// pin puts the terms billed in force if the limit's definition conflicts with them, and otherwise that definition. billed
+// is zero if the limit has no billed usage. It reports whether the limit has changed, so that the caller must build it.
+func (l *limit) pin(name string, billed Terms) (changed bool) {
+	before, written := l.entry, *l.written()
+	l.entry, l.refused = written, nil
+	defined := written
+	if written.Limit == "" {
+		defined = Entry{ID: ID{Limit: name}, Terms: Terms{Deleted: true}, Origin: FromFile}
+	}
+	isValid := billed.keepsUsage() && (&Entry{ID: defined.ID, Terms: billed, Version: 1}).validate() == nil
+	if err := billingConflict(&billed, &defined); isValid && err != nil {
+		err.inFile = true
+		l.refused = &refusedEntry{written, err}
+		l.entry = defined
+		l.entry.Terms = billed // with the version of the refused entry, so that no check under that one counts as newer
+	}
+	return l.entry != before
+}
+
+// isRefused reports whether an ID names a limit whose newest definition is not in force.
+func (s *Set) isRefused(id ID) bool {
+	l := s.limits[id.Limit]
+	return id.Key == "" && l != nil && l.refused != nil
+}
+
+// Protect gives a take the parameters of its limit, if its own would lose billed usage that is protected. That happens
+// if it comes from a node with other limits, or was queued before this node knew of the usage. It reports whether it has.
+func (s *Set) Protect(t *bucket.Take) bool {
+	if len(s.pins) == 0 {
+		return false
+	}
+	if _, isPinned := s.pins[t.Name]; !isPinned {
+		return false
+	}
+	rule := s.Resolve(t.Name, "")
+	if rule == nil || t.Limit.Preserves(rule.Limit) {
+		return false
+	}
+	if ofKey := s.Resolve(t.Name, t.Key); ofKey.Limit.Preserves(rule.Limit) {
+		rule = ofKey
+	}
+	chosen, choice := rule.Choose(t.Plan, int(t.AnchorDay))
+	chosen.Apply(t, choice)
+	return true
+}

@@ -1,0 +1,69 @@
+package redisgaps
+
+import (
+	"context"
+	"time"
+
+	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/redisstore"
+)
+
+// Read fetches the record from Redis. If that fails, the sync loop tries again.
+func (t *Tracker) Read(ctx context.Context) { _, _ = t.syncWithRedis(ctx) }
+
+// Poll brings the record of billing up to date with the limits.
+func (t *Tracker) Poll() {
+	joined := t.config.Joined()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.register.Poll(joined)
+}
+
+// CountedSince returns the time at which the records in Redis begin, in Unix nanoseconds.
+func (t *Tracker) CountedSince() int64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.register.CountedSince()
+}
+
+// MayLoseUsage reports whether the current terms of a limit conflict with billed usage, or that is still unknown.
+func (t *Tracker) MayLoseUsage(name string) bool { return !t.wasRead.Load() || t.Book.IsAtRisk(name) }
+
+// AfterFirstRead returns a store that reads the record before it changes any bucket. If Redis was down when this node started,
+// its limits have yet to be compared with the billed usage.
+func (t *Tracker) AfterFirstRead(store *redisstore.Store) node.Store { return protectedStore{store, t} }
+
+type protectedStore struct {
+	*redisstore.Store
+	tracker *Tracker
+}
+
+func (s protectedStore) Take(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+	t := s.tracker
+	if !t.wasRead.Load() {
+		if wasRead, err := t.syncWithRedis(ctx); !wasRead {
+			for i := range outs {
+				outs[i] = bucket.Outcome{Err: err}
+			}
+			return
+		}
+	}
+	set := t.config.Limits()
+	for i := range takes {
+		set.Protect(&takes[i])
+	}
+	s.Store.Take(ctx, takes, outs)
+}
+
+// wasLost reports whether a request that was sent at a given time shows that Redis has lost the record. The caller holds the lock.
+func (t *Tracker) wasLost(stored []byte, sent time.Time) bool {
+	switch wasFound := !t.foundAt.IsZero(); {
+	case len(stored) > 0 && !wasFound:
+		t.foundAt = time.Now()
+	case len(stored) == 0 && wasFound && sent.After(t.foundAt):
+		t.foundAt = time.Time{}
+		return true
+	}
+	return false
+}
