@@ -22,8 +22,8 @@ type Head struct {
 
 	Continued bool // for WriteBuckets: AppendBuckets may be running, or follow
 	Damaged   bool // from ReadBuckets: something inside is missing
-	// Outdated, from ReadBuckets, says that the last run may have gone on for more than two seconds after the last note. Unless
-	// Damaged is set too, everything up to that note was read.
+	// Outdated, from ReadBuckets, says that the last run may have gone on for more than two seconds after the last note, or that
+	// other runs may have followed it. Unless Damaged is set too, everything up to that note was read.
 	Outdated bool
 }
 

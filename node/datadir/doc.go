@@ -27,8 +27,8 @@
 //     created, the mark lies beyond any log.
 //   - The log ends before the mark, or its last segment is missing.
 //   - The directory is a copy: the lock file is not the one whose identity it records, or there are segments but no mark. Birth times
-//     are compared if both are known, otherwise inode numbers. A plain copy made after a graceful stop counts as a move, and is not
-//     outdated. A run records the new identity only after its first batch or snapshot, whose note keeps the fact.
+//     are compared if both are known, otherwise inode numbers. That includes a copy made after a graceful stop, since later runs may
+//     have used the original. A run records the new identity only after its first batch or snapshot, whose note keeps the fact.
 //
 // Damage in the last batch of the last segment, at or beyond the mark, is neither: a power loss during a write leaves that. The
 // segment is truncated at the damage, so the notes of that batch are dropped.

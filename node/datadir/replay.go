@@ -22,9 +22,8 @@ func (d *Dir) readChanges(s *snapshot) error {
 		d.changes.expected.Store(s.next)
 		d.reportOutdated(s, "the log is missing")
 	}
-	stopped := marked && m.segment == 0 && len(all) == 0 // gracefully, so a copy is a move to another machine
 	lostMark := !marked && len(all) > 0
-	if lostMark || (d.isCopy() && !stopped) {
+	if lostMark || d.isCopy() { // even after a graceful stop, since the original may have been used again
 		d.reportOutdated(s, "it is a copy, such as a restored backup")
 	}
 	if _, err := os.Stat(d.path(behindName)); err == nil || m == unreached {

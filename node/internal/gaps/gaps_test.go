@@ -166,6 +166,15 @@ func TestGapsOfASingleNode(t *testing.T) {
 	}
 }
 
+func TestACopyFromBeforeTheFirstCheckLeavesAGap(t *testing.T) {
+	n := newTrio(t)
+	n.b = n.start("b")
+	n.at(150)
+	n.send(n.b, Status{Partitions: 1, Stopped: true})
+	n.restart(Disk{Notes: [][]byte{saved(n.b)}, Outdated: true})
+	n.expect(n.b, "api", "b lost 148-200")
+}
+
 func TestGapsOfGracefulStops(t *testing.T) {
 	stop := func(n *trio, s Status, nodes ...*Register) {
 		s.Stopped = true

@@ -205,7 +205,7 @@ func (r *Register) Receive(data []byte) error {
 type Disk struct {
 	Notes    [][]byte // results of Save, the oldest first
 	Damaged  bool     // buckets could not be read in full
-	Outdated bool     // the last run may have gone on after its last note
+	Outdated bool     // the last run may have gone on after its last note, or other runs may have followed it
 }
 
 // Restore merges what earlier runs have saved.
@@ -228,6 +228,9 @@ func (r *Register) Restore(d Disk) {
 		r.self.Damaged = d.Damaged || d.Outdated
 	case d.Outdated:
 		x.mergeRecovery(recovery{BackupAt: last.Seen, BackupUptime: last.Uptime})
+		// A node without buckets is not Exposed even if it has no replicas, but what it has counted since the backup is.
+		hadNoReplicas := last.Partitions > 0 && len(last.Replicas) == 0
+		x.Exposed = x.Exposed || hadNoReplicas
 	default:
 		x.mergeRecovery(recovery{SavedAt: last.Seen, SavedUptime: last.Uptime, SavedOwed: last.Owed, SavedOverdue: last.owesLongerThan(savedDebtAge)})
 	}
