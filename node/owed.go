@@ -214,6 +214,7 @@ const retryFullFor = 2 * time.Second
 func (n *Node) handleDebtOutcomes(g *group, due []debts.Debt, unpaid map[bucketID]bool) (notices []*notice) {
 	stash, canStash := n.owners.(stasher)
 	var toStash []debts.Debt
+	var applied, stashed debts.Delivery
 	for j, i := range g.positions {
 		t, o := &g.takes[j], &g.outs[j]
 		d := due[i]
@@ -222,6 +223,7 @@ func (n *Node) handleDebtOutcomes(g *group, due []debts.Debt, unpaid map[bucketI
 		ownerIsFull := o.Err == bucket.ErrFull || (canStash && d.Refused)
 		switch {
 		case o.Err == nil:
+			applied.Add(&d)
 			n.localShare.Paid(d, n.shareDivision())
 			rule := n.Limits().Resolve(d.Name, d.Key)
 			n.observeOutcome(rule, d.Tier.Plan, t, o)
@@ -233,6 +235,7 @@ func (n *Node) handleDebtOutcomes(g *group, due []debts.Debt, unpaid map[bucketI
 		case ownerIsFull && time.Since(d.OwedAt) > retryFullFor:
 			n.owed.Drop(d, "full")
 		case canStash && d.Billed() && !d.Repeat && !d.Refused:
+			stashed.Add(&d)
 			toStash = append(toStash, d)
 		default:
 			unpaid[bucketID{d.Name, d.Key}] = true
@@ -242,6 +245,8 @@ func (n *Node) handleDebtOutcomes(g *group, due []debts.Debt, unpaid map[bucketI
 	if len(toStash) > 0 {
 		n.stash(stash, toStash)
 	}
+	applied.Report(n.owners, g.to)
+	stashed.Report(n.owners, n.config.Boot)
 	return notices
 }
 

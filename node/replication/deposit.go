@@ -3,10 +3,22 @@ package replication
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/internal/debts"
 	"github.com/tokenring/tokenring/node/ownership"
 )
+
+// debtListener lets the Keeper embed a debts.Listener as an unexported field.
+type debtListener = debts.Listener
+
+// recordDelivery is the Keeper's debts.Listener.
+func (k *Keeper) recordDelivery(receiver uint64, age time.Duration) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.accountant.register.Delivered(receiver, age)
+}
 
 // Stash keeps charges, refunds and releases that no owner can apply now. They are applied to the stash, as on one more side of a
 // network partition. So they are dated, saved and delivered like any other usage, and count once when they are merged. It returns

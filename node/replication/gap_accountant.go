@@ -21,8 +21,6 @@ const (
 	statusEvery = 250 * time.Millisecond
 	// exposedFor is how long usage that was merged into a partition, or was still undelivered, counts as unreplicated.
 	exposedFor = 2 * statusEvery
-	// maxLag is the replication lag above which this node's usage counts as unreplicated.
-	maxLag = time.Second
 	// compactAfter is how long no node must have been expected to bring missing usage before the store may compact its
 	// ledgers, the usage counters that a quota keeps for each former owner.
 	compactAfter = 5 * time.Second
@@ -153,7 +151,7 @@ func (a *gapAccountant) addCustody(s *gaps.Status) {
 // areReplicasBehind reports whether even complete replicas may lack usage that is older than the normal replication lag.
 func (a *gapAccountant) areReplicasBehind() bool {
 	recentlyMerged := a.now() < a.exposedUntil && !a.stopped
-	return recentlyMerged || a.inventory.unacknowledgedAge() > maxLag
+	return recentlyMerged || a.inventory.unacknowledgedAge() > gaps.MaxLag
 }
 
 // matchExitStatus makes the status of a stopped node agree with Keeper.Stranded, which decides the exit status of the

@@ -59,6 +59,8 @@ type State struct {
 
 // Keeper keeps the partitions of one node. Its methods may be called concurrently.
 type Keeper struct {
+	debtListener
+
 	config  Config
 	buckets *bucket.Store
 	start   time.Time
@@ -129,6 +131,7 @@ func New(c Config) *Keeper {
 		stash: c.Buckets.NewStash(), lost: map[uint64]loss{}, older: newOlder(),
 		drained: make(chan struct{}), stop: make(chan struct{}),
 	}
+	k.debtListener = k.recordDelivery
 	k.routes.init()
 	signal := make(chan struct{})
 	k.changed.Store(&signal)

@@ -99,6 +99,7 @@ func (c *cluster) watchDebts() {
 				continue
 			}
 			p.owed = time.Now()
+			c.noteOldDebt(p, o)
 			at := slices.IndexFunc(c.processes, func(q *process) bool { return q.boot == o.Receiver })
 			if o.InDoubt && at >= 0 && c.processes[at].missesDoubt(time.Unix(0, o.From)) {
 				c.processes[at].doubted = true

@@ -47,6 +47,7 @@
 // Seeds rarely have a fault by itself. TestVerdicts has one at a time, such as a witnessed crash, a power loss, a hung disk or a
 // restored backup, and expects exactly its open gaps. It then accepts them, and crashes all nodes to see that this lasts.
 // TestGracefulOperationsLeaveNoGap restarts, adds and removes nodes under traffic, also several at once, and expects no gap at all.
+// TestCopiesOfStoppedDirectories starts nodes from copies. TestUsageThatArrivesLate crashes them just after an old debt has arrived.
 //
 // # Clocks
 //

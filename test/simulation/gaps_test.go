@@ -22,6 +22,7 @@ type ending struct {
 	graceful bool      // it was not killed, not even after its goodbye
 	owed     time.Time // when it last owed billed operations
 	doubted  bool      // see missesDoubt
+	awaited  time.Time // when an old debt may last have been on its way to it
 }
 
 // indebted reports whether a process has ended so soon after it owed billed operations that its last status may still say so.
@@ -161,7 +162,7 @@ func (c *cluster) auditAlarms(gaps []usage.Interval) {
 	for _, g := range gaps {
 		isCause := func(p *process) bool {
 			lostDisk := p.disk == nil || p.diskFailed.Load() || !p.wiped.Before(p.started)
-			return (g.Node == "" || g.Node == p.id) && !p.ended.IsZero() && (lostDisk || p.indebted() || p.doubted)
+			return (g.Node == "" || g.Node == p.id) && !p.ended.IsZero() && (lostDisk || p.indebted() || p.doubted || p.crashedWithLateUsage())
 		}
 		switch {
 		case g.Reason == usage.Crash:

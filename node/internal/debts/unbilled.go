@@ -43,8 +43,11 @@ func (d *Debt) omission(reason string) bucket.Omission {
 	return o
 }
 
+// isBilledUsage is Billed without refunds. A refund may wait for a take in doubt, and hides no check.
+func (d *Debt) isBilledUsage() bool { return d.Billed() && d.Cost > 0 }
+
 func (b *Book) noteOwed(d *Debt) {
-	if d.Billed() && d.Cost > 0 { // a refund may wait for a take in doubt, and hides no check
+	if d.isBilledUsage() {
 		b.unbilled.owed.add(d.omission("pending"))
 	}
 }

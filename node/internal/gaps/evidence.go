@@ -30,6 +30,7 @@ func (r *Register) evidenceOf(x *run) evidence {
 		restarted:      r.successor(x) != nil,
 		stoppedCleanly: x.savedAll() || x.handedOver(),
 		replicated:     r.replicated(x),
+		lateSince:      r.lateUsageAtRisk(x),
 		owedSince:      x.Owed,
 		oldDebts:       r.leftOldDebts(x),
 		// A debt may have moved to the stash after the last write, and no further.
@@ -119,12 +120,17 @@ func (r *Register) replicated(x *run) bool {
 	})
 }
 
+// maxDebtAge returns how old a debt may be at the last status of a run, and still lie within the crashWindow.
+func (x *run) maxDebtAge() int64 {
+	if x.crashWitnessed() {
+		return int64(OverdueAfter)
+	}
+	return savedDebtAge
+}
+
 // leftOldDebts reports whether a run that is gone still owed operations that no crash accounts for.
 func (r *Register) leftOldDebts(x *run) bool {
-	maxAge := int64(OverdueAfter)
-	if !x.crashWitnessed() {
-		maxAge = savedDebtAge
-	}
+	maxAge := x.maxDebtAge()
 	return x.owesLongerThan(maxAge) || slices.ContainsFunc(x.Doubts, func(d Doubt) bool {
 		withinOwnCrash := !x.Stopped && d.Age <= maxAge
 		return !withinOwnCrash && !r.wasInFlight(d)

@@ -31,6 +31,7 @@
 //   - register.go: updating, sending, saving, restoring and pruning the register.
 //   - witness.go: crash detection from the events of connections.
 //   - doubts.go: operations in doubt.
+//   - late.go: old debts that reach a run just before it fails.
 //   - facts.go: losses that belong to no run, and when each quota was created.
 //   - billing.go: gaps from edits, which package billing judges, and the begin of the records.
 //   - accept.go: gap ids, and acceptance by an operator.
@@ -296,8 +297,9 @@ func (r *Register) mergeRun(x, in *run) {
 	}
 	r.trackPending(x)
 	newRecovery := x.mergeRecovery(in.recovery)
+	newDelivery := x.mergeLate(in.Late)
 	mustRelay := newStatus && !x.connected // a connected run sends its own status to all nodes
-	if newRecovery || mustRelay {
+	if newRecovery || newDelivery || mustRelay {
 		r.touch(x)
 	}
 }

@@ -52,6 +52,7 @@ type run struct {
 	Damaged bool   `json:"d,omitempty"` // it began with a damaged disk, and no replicas are known to make up for that
 	ending
 	recovery
+	Late lateUsage `json:"l,omitzero"` // releases up to 1a945fd drop the field
 
 	contact
 	version Version // of the last change that this node should send to others

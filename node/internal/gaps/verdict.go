@@ -24,6 +24,7 @@ type evidence struct {
 	diskUntil       int64 // a later run has read its disk, which has the usage up to this date, and shows that it ended then
 	backupUntil     int64 // the same for an outdated disk, which does not show when it ended
 	oldUsageUnsaved bool  // usage from before the crashWindow may have reached neither its disk nor a replica
+	lateSince       int64 // date of the oldest such usage that it got as a late debt, just before its end
 
 	// The billed operations that it had yet to deliver to their owners.
 	owedSince int64 // date of the oldest
@@ -39,6 +40,12 @@ type verdict struct {
 // judge decides whether a run leaves a gap. It is a pure function.
 func judge(e evidence) verdict {
 	v := judgeBuckets(e)
+	if v.reason != "" && e.lateSince != 0 {
+		v.from = min(v.from, e.lateSince-crashWindow)
+		if v.reason == usage.Crash {
+			v.reason = usage.Lost
+		}
+	}
 	switch {
 	case e.oldDebts:
 		v = verdict{usage.Lost, min(v.from, e.owedSince-crashWindow)}

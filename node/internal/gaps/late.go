@@ -1,0 +1,66 @@
+package gaps
+
+import "time"
+
+// A crash loses what its node has received last. That is recent usage, unless an old debt has just been delivered or stashed. So the
+// debtor records such a delivery with the run that got it. The record is sent and saved no later than the first status without the
+// debt, and does not depend on the receiver, which may crash at once or run an older release.
+
+// MaxLag is the replication lag above which a node is Status.Exposed.
+const MaxLag = time.Second
+
+// A lateUsage stands for the old debts that a run has received last. Its times are by the clocks of that run.
+type lateUsage struct {
+	From   int64 `json:"f"` // date of the oldest
+	At     int64 `json:"t"` // date by which all had arrived
+	Uptime int64 `json:"n,omitempty"`
+}
+
+func (l lateUsage) arrival() moment { return moment{l.At, l.Uptime} }
+
+// Delivered records that a run has just applied or stashed debts of up to this age. Call it while the status still has them.
+func (r *Register) Delivered(receiver uint64, age time.Duration) {
+	x := r.runs[receiver]
+	if x == nil || int64(age) <= savedDebtAge {
+		return
+	}
+	now := r.date() - x.clockOffset
+	late := lateUsage{From: now - int64(age), At: now}
+	if knowsUptime := x == r.self || x.received.up != 0; knowsUptime {
+		late.Uptime = max(r.up()-x.minTransit, x.Uptime)
+	}
+	if x.mergeLate(late) {
+		r.touch(x)
+	}
+}
+
+// mergeLate merges a delivery, and reports whether it is new. One that came more than maxStall before another is dropped: by then
+// it is as safe as any other usage of the run.
+func (x *run) mergeLate(in lateUsage) (changed bool) {
+	if in.At == 0 {
+		return false
+	}
+	earlier, later := in, x.Late
+	if in.arrival().since(x.Late.arrival()) > 0 {
+		earlier, later = x.Late, in
+	}
+	if later.arrival().since(earlier.arrival()) <= maxStall {
+		later.From = earliest(later.From, earlier.From)
+	}
+	changed = later != x.Late
+	x.Late = later
+	return changed
+}
+
+// lateUsageAtRisk returns the date of the oldest debt that a run has received too late to be sure of saving or replicating it, or 0.
+// It leaves out debts so recent that a crash accounts for them.
+func (r *Register) lateUsageAtRisk(x *run) int64 {
+	arrival := x.Late.arrival()
+	isRecent := max(x.Seen, x.Late.At)-x.Late.From <= x.maxDebtAge()
+	isSaved := x.saved().since(arrival) > 0
+	isReplicated := r.replicated(x) && x.last().since(arrival) > int64(MaxLag)
+	if isRecent || isSaved || isReplicated {
+		return 0
+	}
+	return x.Late.From
+}
