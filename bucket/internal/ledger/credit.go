@@ -1,6 +1,9 @@
 package ledger
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
 
 // A credit is the part of a quota refund that exceeded the bucket's known usage. The tokens may have been taken under
 // another writer whose copy has not been merged yet, or their charge may still be on its way from another node. The
@@ -32,12 +35,55 @@ func (g *Ledger) redeemed(s *share) int64 {
 func (g *Ledger) AddCredit(w Writer, units, now int64) {
 	g.Write(w, 0, now)
 	s := g.shareOf(w)
+	g.addCredit(s, units, s.last)
+}
+
+func (g *Ledger) addCredit(s *share, units, at int64) {
 	if s.credit.refunded <= g.ResetAt {
 		s.credit = credit{}
 	}
 	redeemed := g.redeemed(s)
-	s.credit.tally = tally{max(s.last, s.credit.refunded+1), Add(s.credit.units, units)}
+	s.credit.tally = tally{max(at, s.credit.refunded+1), Add(s.credit.units, units)}
 	s.credit.seen = Add(g.others(s), -redeemed)
+}
+
+// lastCredit returns the time of the latest credit, or 0.
+func (g *Ledger) lastCredit() (at int64) {
+	for i := range g.shares {
+		at = max(at, g.shares[i].credit.refunded)
+	}
+	return at
+}
+
+// hasUnusedCredit reports whether a credit from before the given time could still cancel usage.
+func (g *Ledger) hasUnusedCredit(before int64) bool {
+	for i := range g.shares {
+		s := &g.shares[i]
+		isInRange := s.credit.refunded > g.ResetAt && s.credit.refunded < before
+		if isInRange && g.redeemed(s) < s.credit.units {
+			return true
+		}
+	}
+	return false
+}
+
+// maxCreditShift is how much later an unused credit may be dated when it passes to another writer. Without a bound, an
+// old refund of tokens that were never taken would pay for the owed usage of a later failure.
+const maxCreditShift = int64(time.Minute)
+
+// take records that w has taken units, which have brought the bucket's usage to deficit. Merged credits must not cancel
+// them, so the share of w also grows by what is left of those. The usage that they were meant for may still arrive, so
+// w gets that amount as its own credit, which does not cancel its takes.
+func (g *Ledger) take(w Writer, units, deficit, at int64) {
+	credited := g.lastCredit()
+	keepsCredit := credited > g.ResetAt && !g.hasUnusedCredit(credited-maxCreditShift)
+	g.Write(w, units, at)
+	s := g.shareOf(w)
+	spent := s.spent.units
+	g.raise(w, deficit)
+	if surplus := Add(s.spent.units, -spent); surplus > 0 && keepsCredit {
+		g.addCredit(s, surplus, credited)
+	}
 }
 
 // raise increases the share of w until Sum reaches deficit. After a merge, an unused credit could otherwise cancel new
@@ -59,16 +105,16 @@ func (g *Ledger) raise(w Writer, deficit int64) {
 	*spent = high
 }
 
-// Refund lowers the share of w by units. If raise had added more to cancel out a credit, Refund removes that too, so
-// that Sum equals deficit, the bucket's usage after the refund.
+// Refund lowers the share of w by units, so that Sum equals deficit, the bucket's usage after the refund. If a credit
+// already cancels those units, lowering them would only free that credit. The refund then goes to an alias of w that is
+// too new for any credit.
 func (g *Ledger) Refund(w Writer, units, deficit, now int64) {
 	g.Write(w, -units, now)
 	if g.Sum() <= deficit {
 		return
 	}
-	spent := &g.shareOf(w).spent.units
-	*spent = Add(*spent, -MaxDeficit/2)
-	g.raise(w, deficit)
+	g.Write(w, units, now)
+	g.Write(w.Since(g.lastCredit()), -units, now)
 }
 
 // Redeem applies unused credits to a late charge that w has just written, because its refund has arrived first. It

@@ -196,6 +196,7 @@ func (h *history) refundOwn(n *node) {
 // refund refunds any amount of a quota. What exceeds its usage becomes a credit.
 func (h *history) refund(n *node) {
 	units, used := h.amount(), n.deficit()
+	h.used = Add(h.used, -units)
 	if used > 0 {
 		n.Refund(n.writer, min(units, used), max(used-units, 0), h.clock(n))
 	}

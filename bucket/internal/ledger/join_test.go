@@ -98,6 +98,21 @@ func TestUsageCountsOnce(t *testing.T) {
 	})
 }
 
+// However credits pass between writers, they cancel no more than was refunded.
+func TestCreditsCreateNoTokens(t *testing.T) {
+	credits := scenario{name: "credits", skewed: true, steps: []string{"take", "refund", "charge late"}}
+	forHistories(t, []scenario{credits}, func(t *rapid.T, h *history) {
+		g := join(Ledger{}, h.sample()...)
+		var least int64
+		for _, s := range g.shares {
+			least += s.spent.units - s.credit.units
+		}
+		if g.aggregateWriter() == 0 && least < h.used {
+			t.Fatalf("the usage is %d once all credits are used, want at least %d", least, h.used)
+		}
+	})
+}
+
 // A copy that a ledger already includes undoes no refund, reset or release.
 func TestOldCopyChangesNothing(t *testing.T) {
 	compacted := scenario{name: "compaction", steps: []string{"take", "refund", "reset", "compact"}}

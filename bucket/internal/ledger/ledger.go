@@ -122,8 +122,7 @@ func (g *Ledger) Write(w Writer, units, at int64) {
 func (g *Ledger) Reach(deficit int64, w Writer, at int64) {
 	excess := Add(g.Sum(), -deficit)
 	if excess < 0 && deficit > 0 {
-		g.Write(w, -excess, at)
-		g.raise(w, deficit)
+		g.take(w, min(-excess, deficit), deficit, at)
 	}
 	for i := 0; i < len(g.shares) && excess > 0; i++ {
 		refill := min(excess, max(g.value(&g.shares[i]), 0))
@@ -240,7 +239,7 @@ func (g *Ledger) Join(other Ledger) (exact bool) {
 		if s.last == 0 {
 			*s = o
 		}
-		if o.credit.refunded > s.credit.refunded {
+		if s.credit.later(o.credit.tally) != s.credit.tally {
 			s.credit = o.credit
 		}
 		// If writers kept writing after their shares were aggregated elsewhere, their later and larger sum wins.
