@@ -72,13 +72,13 @@ func TestRefusedKeysLeaveAGapThatOutlastsARestart(t *testing.T) {
 	}
 }
 
-func TestKeepUsageSetTooLateAndWithoutData(t *testing.T) {
+func TestKeepUsageAddedWithoutData(t *testing.T) {
 	n := harness.Start(t, harness.Config{Nodes: 1, Limits: "limits: [{name: api, quota: 5/year}]"}).Nodes()[0]
 	used := chargeKeys(t, n, 10, 1)
 	expectUsage(t, exportUsage(t, n, "api"), used)
 	n.Command("limits", "set", "api", "--keep-usage", "400d")
-	if page := exportUsage(t, n, "api", "--period", "previous"); page.Complete || !hasInterval(page, "not_kept") {
-		t.Errorf("the previous period was not kept, and has the gaps %+v", page.Gaps)
+	if page := exportUsage(t, n, "api", "--period", "previous"); !page.Complete {
+		t.Errorf("the quota did not exist in the previous period, which has the gaps %+v", page.Gaps)
 	}
 	wait.For(t, harness.Slow, "a warning on the admin page", func() bool {
 		return strings.Contains(n.Operate("GET", "/v1/overview", ""), "Billed usage of api is only in memory")
@@ -96,6 +96,9 @@ func TestEditsThatCostUsageLeaveAGap(t *testing.T) {
 		chargeKeys(t, n, 10, 1)
 		for _, edit := range edits {
 			n.Command(strings.Fields("limits set api " + edit)...)
+			if _, err := n.Check(inTime(t), harness.Check{Limit: "api", Key: "vip"}); err != nil {
+				t.Fatal(err)
+			}
 		}
 		if page := exportUsage(t, n, "api"); page.Complete || !hasInterval(page, "not_kept") {
 			t.Errorf("%s: the report has the gaps %+v", name, page.Gaps)

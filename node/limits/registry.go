@@ -74,7 +74,7 @@ type registryState struct {
 	provisional provisional
 
 	followsUsage bool  // limits are pinned: see FollowUsage
-	fileRefusal  error // why the limits file was replaced at startup; nil once a reload has succeeded
+	fileRefusal  error // the billed usage for which the limits file is refused; nil once a reload has succeeded
 
 	journals       Journals       // zero until Restore is called
 	compactedSize  int64          // size of the journal of edits after its last rewrite

@@ -49,6 +49,9 @@ func (r *Registry) reload(file *Set) error {
 		maps.Copy(peerEdits, r.peerFileEdits)
 		r.peerFileEdits = peerEdits
 		if _, hasRemedy := errors.AsType[*BilledUsageError](err); hasRemedy {
+			if !r.usage.assumesUsed {
+				r.fileRefusal = err
+			}
 			return err
 		}
 		return fmt.Errorf("%w. After you have corrected this, change the file again or run tokenring limits apply", err)

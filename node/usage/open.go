@@ -59,6 +59,10 @@ func (l *Lister) index() *quotaIndex {
 
 // OpenGaps returns the open gaps of all billed quotas, the oldest first. With await it first waits for news, as a report does.
 func (l *Lister) OpenGaps(ctx context.Context, await bool) []OpenGap {
+	return l.openGaps(ctx, await, true)
+}
+
+func (l *Lister) openGaps(ctx context.Context, await, onlyBilled bool) []OpenGap {
 	if l.config.Gaps == nil {
 		return nil
 	}
@@ -72,7 +76,7 @@ func (l *Lister) OpenGaps(ctx context.Context, await bool) []OpenGap {
 	}
 	x, now, open := l.index(), l.config.Now(), map[string]*OpenGap{}
 	for _, name := range slices.Sorted(maps.Keys(x.quotas)) {
-		if x.of.Resolve(name, "").Limit.Billing().Keep == 0 {
+		if onlyBilled && x.of.Resolve(name, "").Limit.Billing().Keep == 0 {
 			continue
 		}
 		for _, w := range x.windows(name, now) {
@@ -158,7 +162,7 @@ func (l *Lister) Accept(ctx context.Context, id, by, reason string) (Interval, e
 	case id == string(Unreachable), strings.HasPrefix(id, unheardPrefix): // only a wait for news would find these
 		return Interval{}, ErrNotFinal
 	}
-	open := l.OpenGaps(ctx, false)
+	open := l.openGaps(ctx, false, false) // the report of any quota names its gaps
 	at := slices.IndexFunc(open, func(g OpenGap) bool { return g.ID == id })
 	if at >= 0 && !open[at].Reason.Acceptable() {
 		return Interval{}, ErrNotFinal

@@ -46,7 +46,7 @@ func gapOn(day int, reason Reason, id string) Interval {
 	return Interval{Reason: reason, ID: id, From: january(day, 1).UnixNano(), To: january(day, 2).UnixNano()}
 }
 
-func TestOpenGapsAreThoseThatSpoilAReport(t *testing.T) {
+func TestOpenGapsAreThoseThatSpoilAnInvoice(t *testing.T) {
 	accepted := gapOn(10, Lost, "a")
 	accepted.Accepted.At = 1
 	for name, c := range map[string]struct {
@@ -77,7 +77,8 @@ func TestOpenGapsAreThoseThatSpoilAReport(t *testing.T) {
 					incomplete = slices.Compact(append(incomplete, q.Limit))
 				}
 			}
-			if !slices.Equal(listed, c.limits) || !slices.Equal(incomplete, c.limits) {
+			billed := slices.DeleteFunc(slices.Clone(c.limits), func(name string) bool { return name == "plain" })
+			if !slices.Equal(listed, billed) || !slices.Equal(incomplete, c.limits) {
 				t.Errorf("%s: the gap is open for %v, and the reports of %v are incomplete, expected %v", name, listed, incomplete, c.limits)
 			}
 		})
@@ -86,7 +87,7 @@ func TestOpenGapsAreThoseThatSpoilAReport(t *testing.T) {
 
 func TestOpenGapsAreSortedAndWaitOnlyOnRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &register{gaps: map[string][]Interval{"billed": {gapOn(10, Lost, "b"), gapOn(9, Lost, "c")}, "plain": {gapOn(10, Full, "a")}}}
+		r := &register{gaps: map[string][]Interval{"billed": {gapOn(10, Lost, "b"), gapOn(9, Lost, "c"), gapOn(10, Full, "a")}}}
 		l := listerWith(t, r)
 		for awaited, await := range []bool{false, true} {
 			var ids string

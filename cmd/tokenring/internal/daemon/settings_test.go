@@ -65,7 +65,7 @@ var everySetting = map[string]string{
 	"trusted-proxies": "10.0.0.0/8,192.0.2.1,2001:db8::/32", "trusted-callers": "", "trust-client-id": "true", "drain": "0s",
 	"gossip-keys": "gossip.keys", "peer-cert": "tls.crt", "peer-key": "tls.key", "peer-ca": "ca.crt", "require-secure": "true",
 	"zone": "eu-west-1a", "min-nodes": "0", "resp-placement": "hash", // Redis mode refuses others
-	"unready-alone": "true", "client-ip-header": "CF-Connecting-IP", "proxy-protocol": "true", "keepalive-timeout": "1m",
+	"unready-alone": "true", "protect-usage": "true", "client-ip-header": "CF-Connecting-IP", "proxy-protocol": "true", "keepalive-timeout": "1m",
 	"data": "state", "snapshot": "1s", "envoy-config": "", "envoy-callers": "10.1.0.0/16,10.2.0.3",
 	"log-level": "warn", "log-format": "json", "max-sleepers": "7", "events": "0", "log-events": "locked, threshold",
 	"accept-plain": "false", // true does not go with require-secure: see TestSettingsThatDoNotFitTogether

@@ -61,3 +61,5 @@ func TestTransferNeverMixesTwoFiles(t *testing.T) {
 		}
 	}
 }
+
+func (*fakeSource) EditsOf(limits.ID) []byte { return nil }

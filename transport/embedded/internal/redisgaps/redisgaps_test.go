@@ -39,10 +39,12 @@ func newTracker(t *testing.T, id string, incarnation uint64, r Redis, owed ...bu
 	if err != nil {
 		t.Fatal(err)
 	}
-	return New(Config{
-		ID: id, Incarnation: incarnation, Redis: r, Cluster: survey.New(id, incarnation, nil),
+	tracker := New(Config{
+		ID: id, Incarnation: incarnation, Redis: r, Joined: func() bool { return true },
 		Limits: func() *limits.Set { return set }, Unbilled: func() []bucket.Omission { return owed },
 	})
+	tracker.Serve(survey.New(id, incarnation, nil))
+	return tracker
 }
 
 func TestUsageOwedAtStopIsAGapForOtherNodes(t *testing.T) {
