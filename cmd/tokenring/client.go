@@ -59,6 +59,9 @@ type address struct {
 	etag, hint string        // headers of the last response
 	warning    string        // the last one that a response had in its headers
 	condition  http.Header   // of the next edits: see adminPort.editing
+
+	offersConfirmation bool // the next requests have confirmHeader
+	awaitsConfirmation bool // the last response had it
 }
 
 func httpAddress() address  { return address{flag: "addr", port: "HTTP", addr: "127.0.0.1:8080"} }
@@ -120,6 +123,9 @@ func (a *address) ask(ctx context.Context, method, path string, body []byte) (in
 	if method != http.MethodGet {
 		maps.Copy(req.Header, a.condition)
 	}
+	if a.offersConfirmation {
+		req.Header.Set(confirmHeader, "true")
+	}
 	if token := token(); token != "" && a.own == "" {
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
@@ -129,6 +135,7 @@ func (a *address) ask(ctx context.Context, method, path string, body []byte) (in
 	}
 	defer resp.Body.Close()
 	a.etag, a.hint = resp.Header.Get("ETag"), resp.Header.Get("X-RateLimit-Hint")
+	a.awaitsConfirmation = resp.Header.Get(confirmHeader) == "true"
 	a.warning = cmp.Or(resp.Header.Get("X-RateLimit-Warning"), a.warning)
 	answer, err := io.ReadAll(io.LimitReader(resp.Body, mostAnswer))
 	if err != nil {

@@ -27,7 +27,8 @@ unreachable. Each entry says what may be missing and how to close the gap. If
 the usage cannot be recovered, use "tokenring gaps accept".
 
 The last moments before a node crashed are not listed, since reports count as
-complete without them.`,
+complete without them. Nor are the gaps of a quota that is not billed (has no
+keep_usage): "tokenring usage" shows those with their IDs.`,
 		Example: "  tokenring gaps\n  tokenring gaps -o json",
 		Args:    knownCommand,
 	}, listGaps)

@@ -94,6 +94,8 @@ func TestUsageWithOpenAndAcceptedGaps(t *testing.T) {
 		said   string
 	}{
 		{`"complete":false,"incomplete":[{"reason":"silent","message":"why"}],"gaps":[{` + silentGap + `}]}`, 2, "run tokenring gaps to see how to close"},
+		// An accepted gap, such as that of a reset, does not hide an open one with the same start.
+		{`"complete":false,"incomplete":[{"reason":"not_kept"}],"gaps":[{"reason":"not_kept","id":"g2"},{"reason":"not_kept","accepted":true}]}`, 2, ", id g2\n"},
 		{`"complete":true,"gaps":[` + acceptedGap + `]}`, 0, "gap: " + acceptedIs + ", accepted: it is gone\n"},
 	} {
 		n := &fakeNode{status: 200, body: empty + c.status}

@@ -130,7 +130,7 @@ func (p *adminPort) askKey(c *cobra.Command, method string, t *keyTarget, suffix
 	if err != nil {
 		return a, nil, err
 	}
-	answer, err = p.read(c.Context(), method, path+who.query(), nil, &a, func() bool { return a.valid() })
+	answer, err = p.readGuarded(c, method, path+who.query(), nil, &a, func() bool { return a.valid() })
 	if refusedWith(err, "unavailable") || err == nil && a.Degraded {
 		err = p.unreachable(c.Context(), method != http.MethodGet)
 		if suffix == "/lock" { // a second unlock would find no pause, and so clear nothing

@@ -30,7 +30,11 @@ func newKeyReset() *cobra.Command {
 		Short: "Erase the usage of a key, and end its lockout or pause",
 		Long: `Erase the usage of a key, and end its lockout or pause. For a quota, this also
 removes the usage of the current period from the usage report, so it cannot be
-billed. To unblock a key and keep its usage, use "key unlock" or "key grant".`,
+billed. To unblock a key and keep its usage, use "key unlock" or "key grant".
+
+If the quota has keep_usage, its report lists the reset as an accepted gap. A
+node with --protect-usage refuses the reset without --discard-usage. With other
+nodes, the command asks first on a terminal, unless --yes is given.`,
 		Example: `  tokenring key reset api user:123
   tokenring key reset user:123 --limit api
   tokenring key reset api --all --yes`,
@@ -47,6 +51,7 @@ billed. To unblock a key and keep its usage, use "key unlock" or "key grant".`,
 	c.Flags().BoolVar(&t.all, "all", false, "reset every key of the limit; needs --yes")
 	c.Flags().BoolVar(&yes, "yes", false, "confirm --all")
 	who.addFlags(c)
+	addDiscardFlag(c)
 	return c
 }
 
@@ -116,7 +121,7 @@ func (p *adminPort) restoreAll(c *cobra.Command, t *keyTarget, suffix string) er
 		editNotes
 	}
 	p.patience = time.Hour // there may be millions of keys
-	answer, err := p.read(c.Context(), http.MethodDelete, path, nil, &done, func() bool { return done.Keys != nil })
+	answer, err := p.readGuarded(c, http.MethodDelete, path, nil, &done, func() bool { return done.Keys != nil })
 	if rejectsField(err, "key") { // a node that does not know all=true requires a key
 		return fmt.Errorf("the node at %s is too old for --all, and nothing was changed: upgrade all nodes first", p.addr)
 	} else if err != nil {

@@ -39,6 +39,7 @@ fields that the file omits.`,
 	})
 	c.Flags().BoolVar(&prune, "prune", false, "delete limits and overrides that are not in the file")
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "print the changes without applying them")
+	addDiscardFlag(c)
 	return c
 }
 
@@ -56,7 +57,7 @@ func applyLimits(c *cobra.Command, p *adminPort, file string, prune bool) error 
 		editNotes
 	}
 	p.expectKnownFields()
-	answer, err := p.read(c.Context(), http.MethodPut, fmt.Sprintf("%s?prune=%t", limitsPath, prune), data, &after,
+	answer, err := p.readGuarded(c, http.MethodPut, fmt.Sprintf("%s?prune=%t", limitsPath, prune), data, &after,
 		func() bool { return after.Limits != nil })
 	if err != nil {
 		return p.explainOldNode(err)

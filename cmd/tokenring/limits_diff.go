@@ -18,7 +18,7 @@ func previewLimits(c *cobra.Command, p *adminPort, file string, prune bool) erro
 		return err
 	}
 	var diff admin.Diff
-	answer, err := p.read(c.Context(), http.MethodPost, fmt.Sprintf("%s/diff?prune=%t", limitsPath, prune), data, &diff,
+	answer, err := p.readGuarded(c, http.MethodPost, fmt.Sprintf("%s/diff?prune=%t", limitsPath, prune), data, &diff,
 		func() bool { return diff.Changes != nil })
 	if refused, ok := errors.AsType[*refusedError](err); ok && refused.code == "method_not_allowed" {
 		return fmt.Errorf("the node at %s is too old for --dry-run, and nothing was changed: upgrade it, or name a newer node with --admin", p.addr)

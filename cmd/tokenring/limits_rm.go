@@ -48,6 +48,7 @@ usage.`,
 	c.Flags().StringVar(&plan, "plan", "", "delete only the plan with this `name`")
 	c.Flags().BoolVar(&temporary, "temporary", false, "with --key, end only the temporary override, and keep the permanent one")
 	completePlans(c)
+	addDiscardFlag(c)
 	return c
 }
 
@@ -65,7 +66,7 @@ func removeLimit(c *cobra.Command, p *adminPort, name, key string) error {
 		Deleted bool
 		editNotes
 	}
-	answer, err := p.read(c.Context(), http.MethodDelete, path, nil, &body, func() bool { return body.Deleted })
+	answer, err := p.readGuarded(c, http.MethodDelete, path, nil, &body, func() bool { return body.Deleted })
 	if refused, ok := errors.AsType[*refusedError](err); ok && refused.code == "not_found" && refused.reason == "" {
 		return fmt.Errorf("%w: %s shows its overrides", err, p.command("limits get "+name))
 	} else if err != nil {

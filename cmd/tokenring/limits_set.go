@@ -80,6 +80,7 @@ that have no effect cause a warning on stderr.`,
 	c.Flag("plan").Usage = "`name` of the plan to change, or with --key of the plan to assign"
 	c.Flag("expires").Usage = "`time` at which the override ends, such as 24h, 2027-03-01, 2027-03-01T12:00:00Z or never"
 	complete(c, "expires", "1h", "24h", "7d", never)
+	addDiscardFlag(c)
 	return c
 }
 
@@ -148,7 +149,7 @@ func (e *edit) explainConflict(err error, p *adminPort, old *admin.Limit) error 
 			kept = append(kept, f.Flag())
 		}
 	}
-	if kept == nil {
+	if kept == nil || refusedWith(err, "billed_usage") {
 		return err
 	}
 	advice := "remove them with --unset " + strings.Join(kept, ",")
@@ -264,7 +265,7 @@ func (p *adminPort) put(c *cobra.Command, name, key string, wanted limits.Spec, 
 		return nil, fmt.Errorf("encode limit: %w", err)
 	}
 	p.expectKnownFields()
-	answer, err := p.read(c.Context(), http.MethodPut, path, body, now, filled)
+	answer, err := p.readGuarded(c, http.MethodPut, path, body, now, filled)
 	return answer, p.explainOldNode(err)
 }
 

@@ -45,3 +45,13 @@ func inferFields(e *apierror.Error) {
 		e.Reason = apierror.InvalidFields
 	}
 }
+
+// unexpectedQueryMessage matches what the routes for limits, overrides, files and keys say if they lack discard_usage.
+var unexpectedQueryMessage = regexp.MustCompile(
+	`^(a limit has no parameters|key: expected one in the query|all: expected|(unknown parameter )?"discard_usage")`)
+
+// rejectsDiscardUsage reports whether a route does not know discard_usage, and so does not need it either. That holds for
+// all routes of a release without --protect-usage, and for those of overrides.
+func rejectsDiscardUsage(err error) bool {
+	return refusedWith(err, "invalid_argument") && unexpectedQueryMessage.MatchString(err.Error())
+}

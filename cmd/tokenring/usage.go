@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -29,6 +30,7 @@ func newUsage() *cobra.Command {
 	var wide bool
 	var above string
 	var only filter
+	var start billingStart
 	c := newAdminCommand(&cobra.Command{
 		Use:   "usage LIMIT [KEY]",
 		Short: "List what each key has used of a quota",
@@ -42,6 +44,10 @@ override and grant. It leaves out unlimited and blocked keys.
 
 If the report is incomplete, the command prints what it has, gives the reasons
 on standard error and exits with 2. "tokenring gaps" then says what to do.
+
+A cluster that has lost all its data looks like a new one, so its reports count
+as complete. To detect that, pass the day on which billing began as
+--counted-since: the report is incomplete if the cluster's records begin later.
 
 In CSV, a key that a spreadsheet would evaluate or reformat, such as =1+1 or
 007, is escaped with apostrophes. To get the exact key back, remove one
@@ -62,7 +68,7 @@ there is one. JSON has the exact keys.`,
 			return err
 		}
 		defer end()
-		e := export{port: p, limit: only.limit, key: only.key, period: period, wide: wide, progress: progressOn(c.ErrOrStderr())}
+		e := export{port: p, limit: only.limit, key: only.key, period: period, wide: wide, start: start, progress: progressOn(c.ErrOrStderr())}
 		if c.Flags().Changed("above") {
 			e.above, e.wide = &above, wide || p.format != formatCSV // a table without the quota would not say how near a key is
 		}
@@ -71,6 +77,7 @@ there is one. JSON has the exact keys.`,
 	only.addTo(c, "only this `key`")
 	c.Flags().BoolVar(&wide, "wide", false, "add the columns plan, quota and overage, which JSON always has")
 	c.Flags().StringVar(&above, "above", "", "list only keys that have used at least this `percentage` of their quota")
+	c.Flags().Var(&start, "counted-since", "exit with 2 if the cluster's records begin after this `time`: RFC 3339, or a date, which includes that whole day in UTC")
 	addChoice(c, &period, "period", "", "`period` to list: current, previous", admin.CurrentPeriod, admin.PreviousPeriod)
 	return c
 }
@@ -82,12 +89,16 @@ type export struct {
 	key           string  // "" for all
 	above         *string // a percentage as it was typed, or nil
 	wide          bool
+	start         billingStart
 	progress      progressLine
 
 	page      admin.UsagePage // the latest; its rows are reused
 	keys      int             // that were printed
 	gaps      []usage.Gap
 	intervals []admin.UsageInterval
+
+	countedSince  time.Time // the latest that any page had
+	partlyCounted bool
 }
 
 func (e *export) run(ctx context.Context, stdout, stderr io.Writer) error {
@@ -114,14 +125,19 @@ func (e *export) run(ctx context.Context, stdout, stderr io.Writer) error {
 			break
 		}
 	}
+	e.gaps = append(e.gaps, e.start.gaps(e.countedSince)...)
 	_, _ = out.Write(format.end(line[:0], e.keys == 0, &admin.UsageStatus{
 		Complete: len(e.gaps) == 0, Incomplete: e.gaps, Gaps: append([]admin.UsageInterval{}, e.intervals...), Caveat: e.page.Caveat,
+		CountedSince: e.countedSince, PartlyCounted: e.partlyCounted,
 	}))
 	if err := out.Flush(); err != nil {
 		return fmt.Errorf("print usage: %w", err)
 	}
 	if _, hasGaps := format.(usageJSON); !hasGaps {
 		e.printGaps(stderr)
+	}
+	if _, isText := format.(usageTable); isText && e.partlyCounted {
+		fmt.Fprintf(stderr, "note: counted since %s, and the period began earlier\n", e.countedSince.Format(time.RFC3339))
 	}
 	return e.verdict()
 }
@@ -149,9 +165,13 @@ func (e *export) fetch(ctx context.Context, cursor string) error {
 		}
 		return err
 	}
+	if e.page.CountedSince.After(e.countedSince) {
+		e.countedSince, e.partlyCounted = e.page.CountedSince, e.page.PartlyCounted
+	}
 	for _, g := range e.page.Gaps { // each page repeats them, perhaps with a later end
 		e.intervals = append(slices.DeleteFunc(e.intervals, func(known admin.UsageInterval) bool {
-			isSameGap := known.Reason == g.Reason && known.Node == g.Node && known.From.Equal(g.From)
+			hasSameCause := known.ID == g.ID && known.Reason == g.Reason && known.Node == g.Node
+			isSameGap := hasSameCause && known.Accepted == g.Accepted && known.From.Equal(g.From)
 			endsNoEarlier := g.To == nil || (known.To != nil && !known.To.After(*g.To))
 			return isSameGap && endsNoEarlier
 		}), g)
@@ -173,11 +193,13 @@ func isUsagePage(p *admin.UsagePage) bool {
 // printGaps lists the times in which checks may be missing. A complete report can have some.
 func (e *export) printGaps(w io.Writer) {
 	for _, g := range e.intervals {
-		accepted := ""
+		remark := ""
 		if g.Accepted {
-			accepted = ", accepted: " + printable(g.AcceptedFor)
+			remark = ", accepted: " + printable(g.AcceptedFor)
+		} else if g.ID != "" && g.Reason.Acceptable() { // tokenring gaps does not list it unless the quota is billed
+			remark = ", id " + printable(g.ID)
 		}
-		fmt.Fprintln(w, "gap: "+describeGap(g)+accepted)
+		fmt.Fprintln(w, "gap: "+describeGap(g)+remark)
 	}
 	if e.page.Caveat != "" {
 		fmt.Fprintln(w, "note:", printable(e.page.Caveat))
@@ -198,7 +220,7 @@ func (e *export) verdict() error {
 		}
 	}
 	if slices.ContainsFunc(e.intervals, func(g admin.UsageInterval) bool { return g.ID != "" && !g.Accepted }) {
-		text.WriteString("\nrun tokenring gaps to see how to close these gaps")
+		text.WriteString("\nrun tokenring gaps to see how to close these gaps. Without keep_usage it does not list them: use tokenring gaps accept ID")
 	}
 	return &exitError{exitIncomplete, errors.New(text.String())}
 }

@@ -89,6 +89,11 @@ type Report struct {
 
 	OtherFiles []string `json:"other_files,omitempty"` // members whose limits file has differed for more than a minute
 
+	// UsageRefusal says why --protect-usage refuses the node's limits file or the definition of a limit, or is "".
+	UsageRefusal string `json:"usage_refusal,omitempty"`
+	// UsageAtRisk describes the billed usage that the node's limits do not keep, by the id of its gap.
+	UsageAtRisk map[string]string `json:"usage_at_risk,omitempty"`
+
 	OverTCP int `json:"over_tcp,omitempty"` // other nodes that do not answer over UDP
 
 	BrokenLinks []BrokenLink `json:"broken_links,omitempty"` // from this node; Warning names them too

@@ -14,6 +14,7 @@
 //	limits_json.go    the JSON form of limits
 //	older_clients.go  guards against older CLIs, which would drop fields that they do not know
 //	keys.go           /v1/keys/{limit}: the state of one key, resets and unlocks
+//	billed_usage.go   edits and resets that would lose billed usage: refusals and discard_usage
 //	pause_queue.go    the reservations that the unlock of a pause clears
 //	bans_grants.go    the ban and the grant of a key
 //	key_lookup.go     /v1/keys: one key under all limits
@@ -88,6 +89,7 @@ type Config struct {
 	Keyring     Keyring
 	Reports     Reports
 	Usage       UsageLister
+	Billing     billingBook             // guards billed usage against resets; may be nil
 	Events      eventFeed               // the recent denials, lockouts, pauses and reached quota thresholds; may be nil
 	Traffic     trafficAnalyser         // suggests parameters for a limit from its recent checks; may be nil
 	Counts      func(limit string) bool // reports whether statistics are kept under this limit name
@@ -117,9 +119,9 @@ func register(mux router, c Config) {
 		respond(w, http.StatusOK, showRing(c))
 	})
 	audits := auditor{c.Tokens, c.Audit}
-	limitHandlers{c.Limits, audits}.register(mux)
+	limitHandlers{c.Limits, audits}.register(mux, c.Billing)
 	keys, _ := c.Usage.(keyLister)
-	keyRoutes := keyHandler{c.Limiter, c.Limits, c.Envoy, c.Cluster, c.Connections, keys, c.Events, audits}
+	keyRoutes := keyHandler{c.Limiter, c.Limits, c.Envoy, c.Cluster, c.Connections, keys, c.Events, c.Billing, audits}
 	keyRoutes.register(mux)
 	mux.HandleFunc("GET /v1/keys", keyRoutes.lookUp)
 	keyringHandler{c.Keyring, audits}.register(mux)

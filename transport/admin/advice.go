@@ -106,6 +106,8 @@ func advise(all []nodeReport, nodes []NodeFigures, redis bool) []Advice {
 	a.onProblems(all)
 	a.onUnknownPlans(all)
 	a.onDifferingFiles(all)
+	a.onUsageRefusals(all)
+	a.onUsageAtRisk(all, nodes)
 	a.onCertificates(all)
 	a.onHandshakes(all)
 	sortAdvice(a)
@@ -751,6 +753,37 @@ func (a *adviser) onUnsavedUsage(all []nodeReport) {
 	if len(nodes) > 0 {
 		a.add(checkData, levelWarning, "Start every node with --data on a persistent disk.", "Billed usage of %s is only in memory on %s, so a full cluster restart erases it.",
 			strings.Join(names, ", "), strings.Join(nodes, ", "))
+	}
+}
+
+// onUsageRefusals names the limits and the fields that --protect-usage refuses.
+func (a *adviser) onUsageRefusals(all []nodeReport) {
+	nodes := map[string][]string{}
+	for _, t := range all {
+		if t.UsageRefusal != "" {
+			nodes[t.UsageRefusal] = append(nodes[t.UsageRefusal], t.node)
+		}
+	}
+	for _, refusal := range slices.Sorted(maps.Keys(nodes)) {
+		a.add(checkFiles, levelWarning, "Correct the limits file, or run tokenring limits apply with a correct one. The usage is safe meanwhile.",
+			"--protect-usage refuses a change on %s: %s.", strings.Join(nodes[refusal], ", "), refusal)
+	}
+}
+
+// onUsageAtRisk warns of gaps that only other nodes have, since their limits differ. adviseOnGaps covers those of this node.
+func (a *adviser) onUsageAtRisk(all []nodeReport, nodes []NodeFigures) {
+	var own map[string]string
+	for _, t := range all {
+		if slices.ContainsFunc(nodes, func(n NodeFigures) bool { return n.Self && n.ID == t.node }) {
+			own = t.UsageAtRisk
+		}
+	}
+	for _, t := range all {
+		ids := slices.DeleteFunc(slices.Sorted(maps.Keys(t.UsageAtRisk)), func(id string) bool { return own[id] != "" })
+		if len(ids) > 0 {
+			a.add(checkFiles, levelWarning, "Give that node the right limits file now: each check can erase usage. See tokenring gaps on that node.",
+				"The limits of %s put billed usage at risk (gap %s): %s.", t.node, ids[0], t.UsageAtRisk[ids[0]])
+		}
 	}
 }
 

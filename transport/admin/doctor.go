@@ -31,6 +31,7 @@ const (
 	checkCapacity     = "capacity"
 	checkData         = "data"
 	checkGaps         = "gaps"
+	checkProtection   = "protect-usage"
 	checkFiles        = "files"
 	checkPeerSecurity = "peer-security"
 	checkClientTLS    = "client-tls"
@@ -66,6 +67,7 @@ var checks = []check{
 	{name: checkCapacity, okSummary: "enough memory and connections"},
 	{name: checkData, okSummary: "every node writes to --data"},
 	{name: checkGaps, okSummary: "usage reports have no open gap", needsNoReports: true},
+	{name: checkProtection, okSummary: "billed usage is protected, or there is none"},
 	{name: checkFiles, okSummary: "no file is refused, and limits and tokens agree"},
 	{name: checkPeerSecurity, okSummary: "no other host can join without keys"},
 	{name: checkClientTLS, okSummary: "other hosts reach client ports only over TLS"},
@@ -272,6 +274,7 @@ func (a *adviser) onChecklist(latest *timedOverview, all setups) (unreported []s
 	a.onCredentials(all)
 	a.onData(all, latest.Redis)
 	a.onRedis(all)
+	a.onProtection(all)
 	return unreported
 }
 
@@ -357,6 +360,25 @@ func (a *adviser) onData(all setups, redis bool) {
 	default:
 		a.add(checkData, levelWarning, do,
 			"There is no --data on %s, so a full cluster restart can erase usage, bans, grants and limits that commands have set.", nodes)
+	}
+}
+
+// onProtection recommends --protect-usage, and warns if only some nodes have it. A node of an earlier release cannot have
+// it, and must not stop a rolling upgrade.
+func (a *adviser) onProtection(all setups) {
+	with := all.where(func(s checkup.Setup) bool { return s.ProtectUsage != nil && *s.ProtectUsage })
+	without := all.where(func(s checkup.Setup) bool { return s.ProtectUsage != nil && !*s.ProtectUsage })
+	older := all.where(func(s checkup.Setup) bool { return s.ProtectUsage == nil })
+	billing := all.where(func(s checkup.Setup) bool { return s.Bills })
+	switch {
+	case with != "" && without != "":
+		a.add(checkProtection, levelWarning, "Give all nodes the same setting. During that rolling restart, use --ignore protect-usage.",
+			"--protect-usage is set on %s, but not on %s, where an edit or a reset can still erase billed usage.", with, without)
+	case with != "" && older != "":
+		a.add(checkProtection, levelOK, finishUpgrade,
+			"The version on %s is too old for --protect-usage, so an edit or a reset there can still erase billed usage.", older)
+	case with == "" && billing != "":
+		a.add(checkProtection, levelOK, "Start every node with --protect-usage.", "A wrong limits file, an edit or a reset can erase billed usage.")
 	}
 }
 

@@ -122,6 +122,10 @@ func TestDoctor(t *testing.T) {
 		{"closing caller", handshakes("closed", 4), "handshakes", "last from 192.0.2.7", false},
 		{"failing caller", handshakes("untrusted", 1), "handshakes", "does not trust", false},
 		{"other tokens", func(p *patient) { p.setup.Tokens = 7 }, "files", "The tokens of b differ from those of a", false},
+		{"unprotected quota", func(p *patient) { p.setup.Bills = true }, "", "Start every node with --protect-usage", false},
+		{"protected next to an older release", func(p *patient) { p.setup.ProtectUsage = new(true) }, "", "a is too old for --protect-usage", false},
+		{"pinned limit", func(p *patient) { p.report.UsageRefusal = "api: quota" }, "files", "refuses a change on b: api: quota", false},
+		{"wrong file", func(p *patient) { p.report.UsageAtRisk = map[string]string{"g1": "api"} }, "files", "b put billed usage at risk (gap g1): api", false},
 		{"nameless certificate", func(p *patient) { p.setup.NamelessCert = true }, "certificates", "on b names no host", false},
 		{"certificate of a client", func(p *patient) { p.setup.NonServerCert = true }, "certificates", "on b is not for servers", false},
 	} {
@@ -164,7 +168,7 @@ func TestDeadNodeWhoseAddressIsTaken(t *testing.T) {
 func TestDoctorNamesItsChecks(t *testing.T) {
 	_, h := newPatient(t)
 	const names = "members, dead-members, cluster-size, min-nodes, versions, replication, zones, links, degraded, redis, capacity, " +
-		"data, gaps, files, peer-security, client-tls, certificates, handshakes, callers"
+		"data, gaps, protect-usage, files, peer-security, client-tls, certificates, handshakes, callers"
 	w := ask(h, http.MethodGet, "/v1/doctor?ignore=data,tls")
 	if w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), `\"tls\" is not a check: expected some of `+names) {
 		t.Errorf("%d %s", w.Code, w.Body)

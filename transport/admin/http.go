@@ -201,6 +201,8 @@ func respondError(w http.ResponseWriter, err error) {
 		status, code = http.StatusNotFound, "not_found"
 	case errors.Is(err, errTooLarge):
 		status, code = http.StatusRequestEntityTooLarge, "body_too_large"
+	case isBilledUsage(err):
+		status, code = http.StatusConflict, "billed_usage"
 	case errors.Is(err, errChanged):
 		status, code = http.StatusPreconditionFailed, "precondition_failed"
 	case errors.Is(err, errUnreachable), errors.Is(err, errAbandoned), errors.Is(err, members.ErrMissing),
@@ -237,6 +239,9 @@ func addFaultyFields(e *apierror.Error, err error) {
 	}
 	if e.Fields != nil || e.UnknownFields != nil {
 		e.Reason = apierror.InvalidFields
+	}
+	if billed, ok := errors.AsType[*limits.BilledUsageError](err); ok && billed.Field != "" {
+		e.Fields = []string{billed.Field}
 	}
 }
 

@@ -41,14 +41,15 @@ type keyHandler struct {
 	envoy   Envoy // may be nil
 	cluster Cluster
 	peers   Connections
-	lister  keyLister // lists all keys of a limit, for ?all=true; may be nil
-	feed    eventFeed // has the recent denials of each key; may be nil
+	lister  keyLister   // lists all keys of a limit, for ?all=true; may be nil
+	feed    eventFeed   // has the recent denials of each key; may be nil
+	billing billingBook // may be nil
 	auditor
 }
 
 func (h keyHandler) register(mux router) {
 	mux.HandleFunc("GET /v1/keys/{limit}", h.show)
-	mux.HandleFunc("DELETE /v1/keys/{limit}", func(w http.ResponseWriter, r *http.Request) { h.resetOrUnlock(w, r, bucket.Reset) })
+	mux.HandleFunc("DELETE /v1/keys/{limit}", withLossPolicy(h.billing, func(w http.ResponseWriter, r *http.Request) { h.resetOrUnlock(w, r, bucket.Reset) }))
 	mux.HandleFunc("DELETE /v1/keys/{limit}/lock", func(w http.ResponseWriter, r *http.Request) { h.resetOrUnlock(w, r, bucket.Unlock) })
 	for _, kind := range []string{limits.Ban, limits.Grant} {
 		mux.HandleFunc("PUT /v1/keys/{limit}/"+kind, func(w http.ResponseWriter, r *http.Request) { h.putBanOrGrant(w, r, kind) })
@@ -184,8 +185,13 @@ func (h keyHandler) resetOrUnlock(w http.ResponseWriter, r *http.Request, cost i
 		respondError(w, err)
 		return
 	}
-	var total resetTotals
+	total := resetTotals{op: checks[0].Op()}
+	if _, err := h.guardResets(r, checks, &total); err != nil {
+		respondError(w, err)
+		return
+	}
 	a := mostRestricted(h.applyResets(r, checks, &total))
+	h.endResetGap(r, &total)
 	if a.Degraded {
 		respondError(w, fmt.Errorf("%w, but look up the key first, since the change may have arrived late", errUnreachable))
 		return
@@ -198,11 +204,12 @@ func (h keyHandler) resetOrUnlock(w http.ResponseWriter, r *http.Request, cost i
 		respondError(w, fmt.Errorf("%w. %s", errUnreachable, unclearedAdvice))
 		return
 	}
-	total.Warnings = resetWarnings(r.URL.Query().Get("key"), cost, &total, a)
+	warnings := resetWarnings(r.URL.Query().Get("key"), cost, &total, a)
 	if h.limits.Isolated() {
-		total.Warnings = []string{"this node has not reached its cluster, so it has not seen the key's usage: " +
+		warnings = []string{"this node has not reached its cluster, so it has not seen the key's usage: " +
 			"the change applies to that usage when the node joins"}
 	}
+	total.Warnings = append(total.Warnings, warnings...)
 	total.noteCleared()
 	h.respond(w, r, a, &total)
 }
@@ -254,7 +261,11 @@ type resetTotals struct {
 
 	Warnings []string `json:"warnings,omitempty"`
 
-	audited, failed int // how many operations were run, and how many of those failed
+	op              bucket.Op // what was requested, even if guardResets has replaced it
+	audited, failed int       // how many operations were run, and how many of those failed
+
+	hasGap   bool  // usage reports list the reset
+	gapError error // why that is not saved
 
 	cleared   []string // the limits in which clearQueues has reset a bucket
 	uncleared int      // for how many keys an owner has not confirmed that
@@ -278,15 +289,15 @@ func (h keyHandler) applyResets(r *http.Request, checks []node.Check, total *res
 		before, after := &responses[i], &responses[len(checks)+i]
 		confirmed := after.Err == nil && !after.Degraded && !after.Paused
 		if confirmed {
-			total.add(c.Op(), before, after)
+			total.add(before, after)
 		} else {
 			total.failed++
 		}
 		total.audited++
 		if after.Err == nil && total.audited <= maxAudited {
-			h.audit(r).Restored(c.Op(), limit, set.LoggedKey(limit, after.Key), before, after)
+			h.audit(r).Restored(total.op, limit, set.LoggedKey(limit, after.Key), before, after)
 		}
-		endedPause := confirmed && c.Op() == bucket.OpUnlock && before.Paused
+		endedPause := confirmed && total.op == bucket.OpUnlock && before.Paused
 		pauseEnd := sent.Add(before.LockedFor)
 		if endedPause && (queuesBehindPause(set, before) || staysReserved(set, after, pauseEnd)) {
 			*after = h.clearQueues(r, c, before, pauseEnd, total)
@@ -299,9 +310,9 @@ func (h keyHandler) applyResets(r *http.Request, checks []node.Check, total *res
 }
 
 // add counts one reset or unlock, given the states of its bucket before and after.
-func (t *resetTotals) add(op bucket.Op, before, after *node.Answer) {
+func (t *resetTotals) add(before, after *node.Answer) {
 	erased := max(before.Used-after.Used, 0)
-	wasRefilled := before.Period == 0 && (op == bucket.OpReset || after.HasLockout) // without a lockout, an unlock keeps the usage
+	wasRefilled := before.Period == 0 && (t.op == bucket.OpReset || after.HasLockout) // without a lockout, an unlock keeps the usage
 	if wasRefilled && before.LockedFor == 0 && !before.Degraded {
 		erased = max(before.Burst-before.Remaining, 0)
 	}
@@ -373,7 +384,8 @@ func (h keyHandler) resetOrUnlockAll(w http.ResponseWriter, r *http.Request, cos
 		respondError(w, err)
 		return
 	}
-	var total resetTotals
+	total := resetTotals{op: bucket.OpOf(cost, false, bucket.LeaseID{})}
+	var unlocks []node.Check // of keys without billed usage; they come last, so that a refusal changes nothing
 	err = h.lister.Keys(r.Context(), limit, only, func(keys []string) error {
 		// After an edit of colocate_with, a key is also listed for its former bucket. Twice in one batch, it would count twice.
 		slices.Sort(keys)
@@ -382,10 +394,25 @@ func (h keyHandler) resetOrUnlockAll(w http.ResponseWriter, r *http.Request, cos
 			for i, key := range some {
 				checks[i] = node.Check{Limit: limit, Key: key, Cost: cost, Recall: true}
 			}
-			h.applyResets(r, checks, &total)
+			switch replaced, err := h.guardResets(r, checks, &total); {
+			case err != nil:
+				return err
+			case replaced:
+				unlocks = append(unlocks, slices.DeleteFunc(checks, func(c node.Check) bool { return c.Cost != bucket.Unlock })...)
+			default:
+				h.applyResets(r, checks, &total)
+			}
 		}
 		return r.Context().Err()
 	})
+	if isBilledUsage(err) {
+		respondError(w, err)
+		return
+	}
+	for checks := range slices.Chunk(unlocks, resetBatchSize) {
+		h.applyResets(r, checks, &total)
+	}
+	h.endResetGap(r, &total)
 	failed := func(m members.Member) bool { return !m.Self && (m.State == members.Dead || !h.peers.Connected(m.Boot)) }
 	if errors.Is(err, usage.ErrLost) && !slices.ContainsFunc(h.cluster.View(), failed) {
 		err = nil // keys were lost with a failed node, but no node is down that could bring them back
@@ -397,7 +424,7 @@ func (h keyHandler) resetOrUnlockAll(w http.ResponseWriter, r *http.Request, cos
 		err = fmt.Errorf("the owners of %d keys did not respond. %s", total.failed+total.uncleared, unclearedAdvice)
 	}
 	total.noteCleared()
-	h.audit(r).RestoredAll(bucket.OpOf(cost, false, bucket.LeaseID{}), limit, total.Keys, total.Erased, err == nil)
+	h.audit(r).RestoredAll(total.op, limit, total.Keys, total.Erased, err == nil)
 	if err != nil {
 		respond(w, http.StatusServiceUnavailable, errorBody("unavailable",
 			fmt.Sprintf("not all keys were reached, so try again: %v. So far, %d keys have changed, and %d tokens of usage were erased", err, total.Keys, total.Erased)))

@@ -40,7 +40,7 @@ type editResult struct {
 // through it first checks the request's If-Match and If-None-Match headers, and afterwards writes the audit log and
 // fills in result.
 func (h limitHandlers) editor(r *http.Request, id limits.ID, result *editResult) *limits.Registry {
-	return h.registry.If(unlessAbandoned(r, precondition(r, id))).Observed(func(changes []limits.Change) {
+	return h.registryFor(r).If(unlessAbandoned(r, precondition(r, id))).Observed(func(changes []limits.Change) {
 		h.audit(r).Edited(changes)
 		result.changes = len(changes)
 		result.Warnings = append(editWarnings(h.registry.Set(), id, changes), isolationWarnings(h.registry)...)
@@ -56,13 +56,13 @@ func (h limitHandlers) editor(r *http.Request, id limits.ID, result *editResult)
 	})
 }
 
-func (h limitHandlers) register(mux router) {
+func (h limitHandlers) register(mux router, book billingBook) {
 	mux.HandleFunc("GET /v1/limits", h.list)
-	mux.HandleFunc("PUT /v1/limits", h.apply)
-	mux.HandleFunc("POST /v1/limits/diff", h.diff)
+	mux.HandleFunc("PUT /v1/limits", withLossPolicy(book, h.apply))
+	mux.HandleFunc("POST /v1/limits/diff", withLossPolicy(book, h.diff))
 	mux.HandleFunc("GET /v1/limits/{name}", h.get)
-	mux.HandleFunc("PUT /v1/limits/{name}", h.put)
-	mux.HandleFunc("DELETE /v1/limits/{name}", h.delete)
+	mux.HandleFunc("PUT /v1/limits/{name}", withLossPolicy(book, h.put))
+	mux.HandleFunc("DELETE /v1/limits/{name}", withLossPolicy(book, h.delete))
 	mux.HandleFunc("GET /v1/limits/{name}/overrides", h.get)
 	mux.HandleFunc("PUT /v1/limits/{name}/overrides", h.put)
 	mux.HandleFunc("PATCH /v1/limits/{name}/overrides", h.put)
@@ -179,7 +179,7 @@ func (h limitHandlers) showDeleted(w http.ResponseWriter, id limits.ID, result e
 func (h limitHandlers) apply(w http.ResponseWriter, r *http.Request) {
 	body, prune, err := fileOf(w, r)
 	if err == nil {
-		err = senderOfApply(r, body).checkApply(h.registry, body, prune)
+		err = senderOfApply(r, body).checkApply(h.registryFor(r), body, prune)
 	}
 	var result editResult
 	if err == nil {
@@ -355,7 +355,7 @@ func (h limitHandlers) diff(w http.ResponseWriter, r *http.Request) {
 	body, prune, err := fileOf(w, r)
 	var changes []limits.Change
 	if err == nil {
-		changes, err = h.registry.Preview(body, prune)
+		changes, err = h.registryFor(r).Preview(body, prune)
 	}
 	if err != nil {
 		respondError(w, err)

@@ -44,6 +44,9 @@ type UsageStatus struct {
 	Gaps       []UsageInterval `json:"gaps"` // any allowed check that the report lacks was made during one of these intervals
 	Caveat     string          `json:"caveat,omitempty"`
 	Progress   float64         `json:"progress,omitempty"` // how much of the report is done, from 0 to 1; 0 if unknown, or on the last page
+
+	CountedSince  time.Time `json:"counted_since,omitzero"`   // when the cluster's records begin; zero from an older release
+	PartlyCounted bool      `json:"partly_counted,omitempty"` // a period of the report began before CountedSince
 }
 
 // A UsageInterval is a gap: a time span in which allowed checks may be missing from a usage report.
@@ -122,6 +125,10 @@ func (h usageHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	status := UsageStatus{NextCursor: page.Next, Complete: len(page.Gaps) == 0, Incomplete: page.Gaps, Progress: page.Progress}
 	status.Gaps, status.Caveat = intervalsOf(page.Intervals), page.Caveat
+	if page.CountedSince != 0 {
+		status.CountedSince = time.Unix(0, page.CountedSince).Truncate(time.Second).UTC()
+		status.PartlyCounted = page.Begin < page.CountedSince
+	}
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	writeUsage(w, page.Rows, &status)

@@ -110,7 +110,7 @@ type gapPort struct {
 
 // newGapPort returns one with the gap g1, of a node that went silent at noon of 2027-01-17. It is an hour later.
 func newGapPort(t *testing.T) *gapPort {
-	set, err := limits.Parse([]byte("limits: [{name: api, quota: 5/day}]"), limits.Allow)
+	set, err := limits.Parse([]byte("limits: [{name: api, quota: 5/day, keep_usage: 1h}]"), limits.Allow)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -53,6 +53,13 @@ func (r reports) Report(limit string) report.Report {
 	if all.BelowMinNodes {
 		all.Unreached = r.health.Unreachable()
 	}
+	if err := r.limits.Refusal(); err != nil {
+		all.UsageRefusal = err.Error()
+	}
+	all.UsageAtRisk = map[string]string{}
+	for _, g := range r.backend.Billing().AtRisk() {
+		all.UsageAtRisk[g.ID] = strings.Join(g.Limits, ", ") + ": " + g.Message
+	}
 	return all
 }
 
@@ -125,6 +132,8 @@ func (r reports) setup() checkup.Setup {
 		PlainPorts:      c.plainPorts(),
 		AnyProxy:        slices.ContainsFunc(c.TrustedProxies, matchesEveryAddress),
 		Data:            c.Data != nil,
+		ProtectUsage:    &c.ProtectUsage,
+		Bills:           slices.ContainsFunc(slices.Collect(r.core.Limits().Names()), r.backend.Billing().IsBilled),
 		Seeds:           len(slices.Compact(slices.Sorted(slices.Values(c.Join)))),
 	}
 	if c.Tokens != nil {

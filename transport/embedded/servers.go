@@ -210,6 +210,7 @@ func (n *Node) newAdminServer(deps serverDeps, parts backendParts) *admin.Server
 		Keyring:     n.members,
 		Reports:     reports{n},
 		Usage:       n.usage,
+		Billing:     n.backend.Billing(),
 		Events:      n.activity.events,
 		Traffic:     n.activity.traffic,
 		Counts:      n.core.Counts,

@@ -163,6 +163,11 @@ func describeLock(a *node.Answer) string {
 	return "locked out for " + left
 }
 
+// Discarded records that an operator has given up billed usage of a limit. The edit or the reset has its own line.
+func (l Log) Discarded(limit string) {
+	l.write(slog.LevelInfo, "usage.discard", slog.String("limit", limit))
+}
+
 // GapAccepted records that an operator has accepted a gap in usage reports, which has a cause such as "lost".
 func (l Log) GapAccepted(id, cause, node string, from, to time.Time, reason string) {
 	l.write(slog.LevelInfo, "gap.accept", slog.String("gap", id), slog.String("cause", cause), optional("node", node),

@@ -19,6 +19,9 @@ type Setup struct {
 	Data  bool `json:"data,omitempty"`  // it has --data
 	Seeds int  `json:"seeds,omitempty"` // different addresses in --join
 
+	ProtectUsage *bool `json:"protect_usage,omitempty"` // nil from a release that lacks the setting
+	Bills        bool  `json:"bills,omitempty"`         // it has a billed quota
+
 	RedisError  string `json:"redis_error,omitempty"`  // why Redis has not responded just now
 	RedisEvicts bool   `json:"redis_evicts,omitempty"` // a Redis server evicts keys when it is full
 }

@@ -417,7 +417,7 @@ paths:
       operationId: applyLimits
       summary: Apply a limits file
       description: Creates or updates every limit and override in the file, on all nodes.
-      parameters: [{$ref: "#/components/parameters/Prune"}, {$ref: "#/components/parameters/IfMatch"}]
+      parameters: [{$ref: "#/components/parameters/Prune"}, {$ref: "#/components/parameters/DiscardUsage"}, {$ref: "#/components/parameters/IfMatch"}]
       requestBody: {$ref: "#/components/requestBodies/LimitsFile"}
       responses:
         <<:
@@ -428,6 +428,7 @@ paths:
             "412": {$ref: "#/components/responses/PreconditionFailed"}
             "503": {$ref: "#/components/responses/Unavailable"}
         "200": *limitList
+        "409": {$ref: "#/components/responses/BilledUsage"}
 
   /v1/limits/diff:
     servers: *admin
@@ -436,13 +437,14 @@ paths:
       operationId: diffLimits
       summary: Preview the changes of a limits file
       description: A dry run of `PUT /v1/limits`.
-      parameters: [{$ref: "#/components/parameters/Prune"}]
+      parameters: [{$ref: "#/components/parameters/Prune"}, {$ref: "#/components/parameters/DiscardUsage"}]
       requestBody: {$ref: "#/components/requestBodies/LimitsFile"}
       responses:
         <<: *editErrors
         "200":
           description: The changes that applying the file would make.
           content: {application/json: {schema: {$ref: "#/components/schemas/Diff"}}}
+        "409": {$ref: "#/components/responses/BilledUsage"}
 
   /v1/limits/{name}:
     servers: *admin
@@ -469,21 +471,23 @@ paths:
       operationId: putLimit
       summary: Create or replace a limit
       description: Applies to all nodes. Existing overrides are kept.
-      parameters: &conditions [{$ref: "#/components/parameters/IfMatch"}, {$ref: "#/components/parameters/IfNoneMatch"}]
+      parameters: &limitEdit [{$ref: "#/components/parameters/DiscardUsage"}, {$ref: "#/components/parameters/IfMatch"}, {$ref: "#/components/parameters/IfNoneMatch"}]
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: "#/components/schemas/LimitSpec"}}}
       responses:
         <<: [*editErrors, *conflicts]
         "200": *limit
+        "409": {$ref: "#/components/responses/BilledUsage"}
     delete:
       <<: *adminOperation
       operationId: deleteLimit
       summary: Delete a limit with its overrides, bans and grants
-      parameters: *conditions
-      responses: &deleteResponses
+      parameters: *limitEdit
+      responses:
         <<: [*lookupErrors, *conflicts]
-        "200":
+        "409": {$ref: "#/components/responses/BilledUsage"}
+        "200": &deleted
           description: It was deleted.
           content: {application/json: {schema: {$ref: "#/components/schemas/Deletion"}}}
 
@@ -507,7 +511,7 @@ paths:
       operationId: putOverride
       summary: Create or replace the override of a key
       description: Replaces the temporary and the permanent override, except that a longer temporary one resumes. Bans and grants stay.
-      parameters: *conditions
+      parameters: &conditions [{$ref: "#/components/parameters/IfMatch"}, {$ref: "#/components/parameters/IfNoneMatch"}]
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: "#/components/schemas/OverrideSpec"}}}
@@ -536,7 +540,9 @@ paths:
       operationId: deleteOverride
       summary: Delete the temporary and the permanent override of a key
       parameters: *conditions
-      responses: *deleteResponses
+      responses:
+        <<: [*lookupErrors, *conflicts]
+        "200": *deleted
 
   /v1/keys:
     servers: *admin
@@ -582,12 +588,14 @@ paths:
       operationId: resetKey
       summary: Reset a key
       description: Erases its usage, also from the report of a quota, and ends its lockout. For a concurrency limit, it ends all leases of the key.
-      parameters: &keyOrAll
-        - {name: key, in: query, description: "The key, unless `all` is given.", schema: {type: string, minLength: 1, maxLength: 1024}}
-        - {name: all, in: query, description: Every key of the limit. It needs the `admin` permission., schema: {type: boolean, enum: [true]}}
-      responses: &restoreResponses
+      parameters:
+        - {$ref: "#/components/parameters/DiscardUsage"}
+        - &oneKey {name: key, in: query, description: "The key, unless `all` is given.", schema: {type: string, minLength: 1, maxLength: 1024}}
+        - &allKeys {name: all, in: query, description: Every key of the limit. It needs the `admin` permission., schema: {type: boolean, enum: [true]}}
+      responses:
         <<: *lookupErrors
-        "200":
+        "409": {$ref: "#/components/responses/BilledUsage"}
+        "200": &restored
           description: The state of the key afterwards, or the totals for all keys.
           content: {application/json: {schema: {oneOf: [{$ref: "#/components/schemas/KeyState"}, {$ref: "#/components/schemas/KeyTotals"}]}}}
         "503": {$ref: "#/components/responses/Unavailable"}
@@ -600,8 +608,11 @@ paths:
       operationId: unlockKey
       summary: End the lockout or the pause of a key
       description: A quota keeps its usage. A rate or a window with `lockout` is reset, since the key's next check would otherwise lock it again.
-      parameters: *keyOrAll
-      responses: *restoreResponses
+      parameters: [*oneKey, *allKeys]
+      responses:
+        <<: *lookupErrors
+        "200": *restored
+        "503": {$ref: "#/components/responses/Unavailable"}
 
   /v1/keys/{limit}/ban:
     servers: *admin
@@ -1077,6 +1088,11 @@ components:
       in: header
       description: With `*`, the edit fails with 412 if the entry exists.
       schema: {type: string}
+    DiscardUsage:
+      name: discard_usage
+      in: query
+      description: Go ahead even if billed usage is lost. The loss is audited, and reports list it as an accepted gap.
+      schema: {type: boolean, default: false}
     Prune:
       name: prune
       in: query
@@ -1151,6 +1167,11 @@ components:
     NotFound:
       description: The limit is not defined (`unknown_limit`), or the lease or override does not exist (`not_found`).
       content: *error
+    BilledUsage:
+      description: |
+        Billed usage would be lost, so nothing was changed (`billed_usage`). For an edit, `fields` has the field at fault, or `name` for a deletion.
+        A node without `--protect-usage` refuses only a request with the header `X-RateLimit-Confirm-Discard: true`, and repeats that header.
+      content: *error
     PreconditionFailed:
       description: Another edit has come first, and nothing was changed (`precondition_failed`).
       content: *error
@@ -1183,7 +1204,7 @@ components:
           type: string
           description: The kind of error, for programs.
           enum: [invalid_argument, unauthenticated, permission_denied, unknown_limit, not_found, method_not_allowed,
-            body_too_large, unsupported_media_type, tls_required, unavailable, internal, precondition_failed]
+            body_too_large, unsupported_media_type, tls_required, unavailable, internal, precondition_failed, billed_usage]
         message: {type: string, description: What is wrong and what is allowed. The wording may change.}
         reason:
           type: string
@@ -1958,6 +1979,8 @@ components:
         complete: {type: boolean, description: False if this page or an earlier one lacks something.}
         incomplete: {type: array, description: Why `complete` is false., items: {$ref: "#/components/schemas/UsageGap"}}
         gaps: {type: array, description: Each allowed check of a billed quota that the report lacks lies within one., items: {$ref: "#/components/schemas/UsageInterval"}}
+        counted_since: {type: string, format: date-time, description: "When the cluster's records begin. `complete` says nothing of earlier usage."}
+        partly_counted: {type: boolean, description: A period of the report began before `counted_since`.}
         caveat: {type: string, description: "What the report cannot know, in Redis mode."}
         progress: {type: number, description: "The part that is done, from 0 to 1. Absent on the last page and in Redis mode."}
     KeyUsage:
