@@ -38,7 +38,8 @@ node ID; JSON lines have it in the field "id". The first Ctrl-C stops all nodes
 gracefully, and a second one kills them.`,
 		Example: `  tokenring cluster
   tokenring cluster --nodes 5 --base-port 18080 --gossip-base-port 17946
-  tokenring cluster -- --limits limits.yaml --on-failure deny`,
+  tokenring cluster -- --limits limits.yaml --on-failure deny
+  tokenring cluster --data data -- --limits limits.yaml --protect-usage`,
 		RunE: func(c *cobra.Command, args []string) error {
 			extra, err := extraFlags(c.Flags().ArgsLenAtDash(), args)
 			if err != nil {
@@ -99,7 +100,11 @@ var logFlags = []string{daemon.LogLevelName, daemon.LogFormatName}
 func clusterFlagError(c *cobra.Command, err error) error {
 	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok && daemon.IsSetting(unknown.GetSpecifiedName()) {
 		name := unknown.GetSpecifiedName()
-		return fmt.Errorf("--%s is a flag of the nodes: expected it after --, as in tokenring cluster -- --%[1]s VALUE", name)
+		value := " VALUE"
+		if f := serveFlags().Lookup(name); f != nil && f.NoOptDefVal != "" {
+			value = ""
+		}
+		return fmt.Errorf("--%s is a flag of the nodes: expected it after --, as in tokenring cluster -- --%[1]s%s", name, value)
 	}
 	return flagError(c, err)
 }

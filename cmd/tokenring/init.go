@@ -26,8 +26,8 @@ No file is ever overwritten. To add a host, run the command again with the same
 
 Certificates are valid for a year. --renew writes new ones below renewed/, for
 the given hosts or for all. Nodes load them without a restart.`,
-		Example: `  tokenring init --cluster shop-eu --out shop-eu 10.0.0.1 10.0.0.2 10.0.0.3
-  tokenring init --cluster shop-eu --out shop-eu 10.0.0.4
+		Example: `  tokenring init --cluster shop-eu --out shop-eu --protect-usage rl1 rl2 rl3
+  tokenring init --cluster shop-eu --out shop-eu rl4
   tokenring init --cluster shop-eu --out shop-eu --renew
   tokenring init --cluster shop-eu --out shop-eu --renew --san lb.example.com`,
 		Annotations: exits("0 written, 1 error, and nothing was written"),
@@ -44,6 +44,7 @@ the given hosts or for all. Nodes load them without a restart.`,
 	c.Flags().StringVar(&r.Cluster, "cluster", "", "unique cluster `name`")
 	c.Flags().StringVar(&r.Out, "out", "", "output `directory`")
 	c.Flags().BoolVar(&r.Renew, "renew", false, "issue new certificates for existing hosts")
+	c.Flags().BoolVar(&r.ProtectUsage, "protect-usage", false, "make these and all later hosts refuse edits that would erase billed usage (recommended)")
 	c.Flags().StringSliceVar(&r.SANs, "san", nil, "additional DNS `name` or IP address for these and all later certificates, such as a load balancer's")
 	_ = c.MarkFlagDirname("out") // fails only if the flag does not exist
 	return c

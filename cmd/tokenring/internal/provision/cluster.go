@@ -40,6 +40,9 @@ const (
 // nameFile has the name of the cluster. The operator changes it after tokenring rename.
 const nameFile = caDir + "/cluster"
 
+// protectFile exists if new hosts get protectSetting. The settings of earlier hosts cannot tell, since they may be moved away.
+const protectFile = caDir + "/protect-usage"
+
 // The names of the CAs' files in caDir, without .crt and .key.
 const (
 	peerCA = "peer-ca"
@@ -73,6 +76,7 @@ type cluster struct {
 	// Any certificate from the CA of the peers lets its holder join, so the certificates for clients have another CA.
 	peers, clients *authority
 	hosts, sans    []host
+	protectsUsage  bool
 	shared         map[string][]byte // by name; nil until loadShared
 	sources        []string          // the paths from which loadShared has read
 }
@@ -120,7 +124,7 @@ func openCluster(name, dir string, now time.Time) (*cluster, error) {
 		return nil, fmt.Errorf("%q is not empty, and has no directory %s: expected a new or empty directory, "+
 			"or all that init has written", dir, caDir)
 	}
-	c := &cluster{name: name, dir: dir, now: now}
+	c := &cluster{name: name, dir: dir, now: now, protectsUsage: exists(filepath.Join(dir, protectFile))}
 	var err error
 	c.peers, err = c.readAuthority(peerCA)
 	if err != nil {
@@ -271,6 +275,15 @@ func (c *cluster) addSANs(names []host) (files []file) {
 	return files
 }
 
+// addProtection gives all later hosts protectSetting if that is wanted, and returns the file that records it.
+func (c *cluster) addProtection(isWanted bool) []file {
+	if !isWanted || c.protectsUsage {
+		return nil
+	}
+	c.protectsUsage = true
+	return []file{{protectFile, nil, publicMode}}
+}
+
 // certificates issues the two certificates of a host.
 func (c *cluster) certificates(dir string, h host) ([]file, error) {
 	peer, err := c.peers.issue(h, nil, c.now, x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth)
@@ -297,7 +310,7 @@ func (c *cluster) hostFiles(added []host) ([]file, error) {
 		files = append(files, certificates...)
 		files = append(files, c.sharedFilesIn(dir)...)
 		files = append(files, file{filepath.Join(dir, peerCA+".crt"), c.peers.cert, publicMode},
-			file{filepath.Join(dir, "config.yaml"), configOf(c.name, h, all), publicMode})
+			file{filepath.Join(dir, "config.yaml"), c.configOf(h, all), publicMode})
 		entries = append(entries, file{filepath.Join(hostsDir, dir), nil, publicMode})
 	}
 	return append(files, entries...), nil

@@ -18,6 +18,8 @@ type Request struct {
 	Hosts   []string
 	SANs    []string // further names in the certificates for clients
 	Renew   bool     // issue new certificates for existing hosts, instead of adding hosts
+
+	ProtectUsage bool // write protect-usage for these hosts and all later ones
 }
 
 // A plan is what a run writes and prints.
@@ -64,30 +66,35 @@ func (r Request) plan(now time.Time) (plan, error) {
 	case unused && r.Renew:
 		return plan{}, fmt.Errorf("--renew: %q has no cluster: expected the directory that init has written in --out", dir)
 	case unused:
-		return planCluster(r.Cluster, dir, hosts, sans, now)
+		return r.planCluster(dir, hosts, sans, now)
 	}
 	c, err := openCluster(r.Cluster, dir, now)
 	if err != nil {
 		return plan{}, fmt.Errorf("--out: %w", err)
 	}
+	addsHost := !r.Renew && slices.ContainsFunc(hosts, func(h host) bool { return !slices.Contains(c.hosts, h) })
+	if r.ProtectUsage && !c.protectsUsage && !addsHost {
+		return plan{}, fmt.Errorf("--protect-usage: no host is new, and no file is ever overwritten: set %q in config.yaml of each host, "+
+			"and restart them one at a time", protectSetting)
+	}
 	if r.Renew {
 		return c.planRenewal(hosts, sans)
 	}
-	return c.planHosts(hosts, sans)
+	return c.planHosts(hosts, sans, r.ProtectUsage)
 }
 
-func planCluster(name, dir string, hosts, sans []host, now time.Time) (plan, error) {
-	c, files, err := newCluster(name, dir, now)
+func (r Request) planCluster(dir string, hosts, sans []host, now time.Time) (plan, error) {
+	c, files, err := newCluster(r.Cluster, dir, now)
 	if err != nil {
 		return plan{}, err
 	}
-	files = append(files, c.addSANs(sans)...)
+	files = slices.Concat(files, c.addSANs(sans), c.addProtection(r.ProtectUsage))
 	ofHosts, err := c.hostFiles(hosts)
 	return plan{append(files, ofHosts...), c.firstSteps(hosts)}, err
 }
 
 // planHosts adds those of the hosts that the cluster lacks.
-func (c *cluster) planHosts(hosts, sans []host) (plan, error) {
+func (c *cluster) planHosts(hosts, sans []host, protectUsage bool) (plan, error) {
 	added := slices.DeleteFunc(hosts, func(h host) bool { return slices.Contains(c.hosts, h) })
 	if len(added) == 0 {
 		return plan{}, fmt.Errorf("%q already has these hosts, and no file is ever overwritten: expected a new host, "+
@@ -104,9 +111,10 @@ func (c *cluster) planHosts(hosts, sans []host) (plan, error) {
 	if err := c.loadShared(); err != nil {
 		return plan{}, fmt.Errorf("--out: %w", err)
 	}
-	files := c.addSANs(sans)
+	ofSANs := c.addSANs(sans)
+	ofProtection := c.addProtection(protectUsage)
 	ofHosts, err := c.hostFiles(added)
-	return plan{append(files, ofHosts...), c.additionSteps(added, len(files) > 0)}, err
+	return plan{slices.Concat(ofSANs, ofProtection, ofHosts), c.additionSteps(added, len(ofSANs) > 0)}, err
 }
 
 // planRenewal issues new certificates for the hosts, or for all if none is given.

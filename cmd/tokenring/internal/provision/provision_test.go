@@ -372,3 +372,35 @@ func TestPrintedCommandsAreQuoted(t *testing.T) {
 		}
 	}
 }
+
+func TestProtectUsage(t *testing.T) {
+	protecting := func(r Request) Request {
+		r.ProtectUsage = true
+		return r
+	}
+	add := func(r Request, want bool) (steps string) {
+		t.Helper()
+		steps = adds(t, r)
+		dir := "out/" + r.Hosts[0]
+		if got := load(t, dir).ProtectUsage; got != want || strings.Contains(steps, "Without --protect-usage") == want {
+			t.Errorf("%s has protect-usage: %t, want %t, and a recommendation only without it:\n%s", dir, got, want, steps)
+		}
+		must(t, os.RemoveAll(dir)) // as if it was moved to its host
+		return steps
+	}
+	t.Chdir(t.TempDir())
+	add(protecting(request("127.0.0.1")), true)
+	add(request("127.0.0.2"), true)
+	add(protecting(request("127.0.0.3")), true)
+	adds(t, protecting(renewal()))
+
+	t.Chdir(t.TempDir())
+	add(request("a"), false)
+	add(request("b"), false)
+	refuses(t, protecting(request("a", "b")), "no host is new")
+	refuses(t, protecting(renewal()), "no host is new")
+	if steps := add(protecting(request("c")), true); !strings.HasSuffix(steps, "\nprotect-usage: true\n") {
+		t.Errorf("the other hosts do not get the setting:\n%s", steps)
+	}
+	add(request("d"), true)
+}

@@ -34,7 +34,7 @@ func (c *cluster) firstSteps(hosts []host) string {
 	first := hosts[0]
 	admin := input.ShellWord(first.at(adminPort)) // in TOKENRING_ADMIN, it would also be the listen address of a later serve
 	url := "https://" + first.at(httpPort) + "/v1/check?limit=api&key=test"
-	return fmt.Sprintf(firstStepsText, c.name, c.path(), sizeNote(len(hosts)), c.startSteps(hosts),
+	return fmt.Sprintf(firstStepsText, c.name, c.path(), sizeNote(len(hosts))+c.protectionNote(), c.startSteps(hosts),
 		c.path(callersDir, "ca.crt"), c.path(callersDir, "token"), input.ShellWord(url),
 		c.path(operatorDir, "ca.crt"), c.path(operatorDir, "token"), admin, admin, c.expiry())
 }
@@ -47,6 +47,13 @@ func sizeNote(size int) string {
 		return "\nWith two nodes, min-nodes is not set, so each allows the full limit during a\nnetwork partition. Three are recommended.\n"
 	}
 	return ""
+}
+
+func (c *cluster) protectionNote() string {
+	if c.protectsUsage {
+		return ""
+	}
+	return "\nWithout --protect-usage, a wrong limits file can erase billed usage. If you\nbill, set \"" + protectSetting + "\" in config.yaml of every host.\n"
 }
 
 const additionStepsText = `Added to the cluster %s in %s: %s
@@ -63,10 +70,13 @@ and restart them one at a time:
 func (c *cluster) additionSteps(added []host, hasNewSANs bool) string {
 	text := fmt.Sprintf(additionStepsText, c.name, c.path(), words(added), lines(c.sources), c.startSteps(added),
 		words(c.hosts), membership(sorted(c.hosts, added)))
+	if c.protectsUsage {
+		text += protectSetting + "\n"
+	}
 	if hasNewSANs {
 		text += "\nTheir certificates lack the new --san names until you use --renew.\n"
 	}
-	return text
+	return text + c.protectionNote()
 }
 
 const renewalStepsText = `Wrote new certificates to %s. They expire on %s.

@@ -32,6 +32,9 @@ default-data: data
 # Reloaded when it changes. Keep it identical on all nodes.
 limits: limits.yaml
 
+# Refuses edits, limits files and resets that would erase billed usage. Set it on all nodes.
+%s
+
 # Only nodes with the gossip key and a certificate from the peer CA can join.
 require-secure: true
 gossip-keys: gossip.keys
@@ -51,9 +54,15 @@ tokens: tokens.yaml
 #zone: eu-west-1a
 `
 
+const protectSetting = "protect-usage: true"
+
 // configOf returns the settings file of one of the hosts.
-func configOf(cluster string, h host, all []host) []byte {
-	return fmt.Appendf(nil, configTemplate, h.id(), cluster, h, membership(all), listeners(h))
+func (c *cluster) configOf(h host, all []host) []byte {
+	protection := protectSetting
+	if !c.protectsUsage {
+		protection = "#" + protection // not false, since earlier releases refuse a file with this field
+	}
+	return fmt.Appendf(nil, configTemplate, h.id(), c.name, h, membership(all), listeners(h), protection)
 }
 
 // membership returns the settings that depend on the other hosts.
