@@ -260,6 +260,7 @@ func (n *Node) onLimits(set *limits.Set) {
 	n.backend.OnLimits(set)
 	n.versionGate.SetNeeded(set.Needs())
 	n.volatile.WarnAbout(volatile.LimitsOf(set))
+	n.recommendProtection(set)
 }
 
 // onView passes a new member list from gossip to the parts that depend on it.

@@ -87,6 +87,7 @@ type Node struct {
 	capacity     *capacity.Monitor
 	redisMonitor *rediskeys.Monitor // nil without Config.RedisURL
 	volatile     *volatile.Warner   // warns that long-lived usage is only in memory; nil with Config.Data or the Redis backend
+	recommended  sync.Once          // see recommendProtection
 	recorder     *report.Recorder
 	recentLogs   *report.Events // recent log messages, for the admin page
 	usage        *usage.Lister
@@ -242,6 +243,7 @@ func (n *Node) startTasks() {
 	n.tasks.Go(func() { n.activity.events.Run(ctx) })
 	n.tasks.Go(func() { n.activity.traffic.Run(ctx) })
 	n.volatile.WarnAbout(volatile.LimitsOf(n.limits.Set()))
+	n.recommendProtection(n.limits.Set())
 	if n.config.AcceptPlain {
 		n.tasks.Go(func() { warnAboutAcceptPlain(ctx, n.config.Logger) })
 	}
