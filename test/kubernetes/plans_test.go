@@ -1,6 +1,7 @@
 package kubernetes
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/tokenring/tokenring/test/harness"
@@ -47,4 +48,20 @@ func TestWindowsAndOptionsInValues(t *testing.T) {
 	}
 	needInvalid(t, "limits: [{name: api, window: 15m}]", "window")
 	needInvalid(t, "limits: [{name: api, rate: 1/s, max_wait: 5}]", "max_wait")
+}
+
+// Without the value, pods must not get the flag in any form, since the images of earlier releases would exit.
+func TestProtectUsageValue(t *testing.T) {
+	for values, want := range map[string]string{"{}": "", "protectUsage: null": "", documented(t, "trusted-callers"): "--protect-usage"} {
+		got := ""
+		for _, arg := range decode(t, rendered(t, parse(t, values))).pod.Spec.Containers[0].Args {
+			if strings.Contains(arg, "protect-usage") {
+				got += arg
+			}
+		}
+		if got != want {
+			t.Errorf("%s: pods get %q, want %q", values, got, want)
+		}
+	}
+	needRefusal(t, `protectUsage: "false"`, "/protectUsage")
 }

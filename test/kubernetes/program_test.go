@@ -19,8 +19,8 @@ func TestSettings(t *testing.T) {
 		t.Fatal(err)
 	}
 	own := strings.Fields("config id cluster http grpc resp metrics gossip peer advertise join limits data drain gossip-keys " +
-		"peer-cert peer-key peer-ca tls-cert tls-key tls-client-ca tokens min-nodes default-data check")
-	flags := regexp.MustCompile(`(?m)^ +--([a-z-]+)`).FindAllStringSubmatch(string(help), -1)
+		"peer-cert peer-key peer-ca tls-cert tls-key tls-client-ca tokens min-nodes default-data check protect-usage")
+	flags := regexp.MustCompile(`(?m)^ {1,6}--([a-z-]+)`).FindAllStringSubmatch(string(help), -1) // descriptions are indented further
 	if len(flags) <= len(own) {
 		t.Fatalf("serve --help names %d flags", len(flags))
 	}

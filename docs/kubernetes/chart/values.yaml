@@ -99,6 +99,10 @@ persistence:
   size: 1Gi
   storageClassName: ""      # empty selects the default StorageClass
 
+# Refuse limits, edits and resets that would erase billed usage, that of a quota with keep_usage. Set it, together with
+# persistence, if you write invoices. See docs/plans.md.
+protectUsage: false
+
 # Secrets for gossip encryption and mTLS between nodes. Set both or neither. All pods can share one
 # certificate. In a running release, add them together with settings.accept-plain: true, and remove that setting in a
 # second upgrade. See docs/security.md.

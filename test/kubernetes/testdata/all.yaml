@@ -20,6 +20,7 @@ resp: true
 admin: {enabled: true}
 drainSeconds: 15
 persistence: {enabled: true, size: 10Gi, storageClassName: fast}
+protectUsage: true
 nodes: {gossipKeysSecret: tokenring-gossip, certificateSecret: tokenring-nodes}
 clients:
   certificateSecret: tokenring-clients

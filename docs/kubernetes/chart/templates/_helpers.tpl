@@ -126,6 +126,9 @@ labels: {{- include "tokenring.allLabels" . | nindent 2 }}
 - --envoy-config=/etc/tokenring/envoy
 {{- end }}
 - --data=/data
+{{- if .Values.protectUsage }}
+- --protect-usage
+{{- end }}
 - --drain={{ .Values.drainSeconds }}s
 {{- with .Values.minNodes }}
 - --min-nodes={{ int . }}
