@@ -1,5 +1,6 @@
 """Makes a customer's invoice from the usage report of the admin API."""
 import json
+from datetime import datetime, timezone
 from http.client import HTTPException
 from typing import TypedDict
 from urllib.parse import urlencode
@@ -9,6 +10,7 @@ from plans import Customer
 
 REPORT = "http://127.0.0.1:8082/v1/usage/monthly"  # from another host than a node, send a token with the read permission
 CENTS_PER_REQUEST = {"": 0, "pro": 2, "unlimited": 1}  # by plan; the free plan has no name
+BILLING_BEGAN = datetime.now(timezone.utc)  # the example's cluster is always new; in production, this must be a fixed time
 
 http = build_opener(ProxyHandler({}))  # ignores $http_proxy, since the nodes are internal
 
@@ -38,6 +40,9 @@ def read_usage(customer: Customer, period: str) -> Usage | None:
         if not page["complete"]:
             reasons = {gap["reason"] for gap in page["incomplete"]}
             raise Unavailable("the usage report is incomplete: " + ", ".join(sorted(reasons)))
+        since = page.get("counted_since")  # a cluster that has lost all its data looks new, and calls its reports complete
+        if not since or datetime.strptime(since, "%Y-%m-%dT%H:%M:%S%z") > BILLING_BEGAN:
+            raise Unavailable("the cluster's records do not reach back to the start of billing")
         rows += page["usage"]
         cursor = page["next_cursor"]
         if not cursor:

@@ -83,7 +83,7 @@ prepare_python
 
 trap stop EXIT
 trap 'exit 0' INT TERM HUP
-start "$out/cluster.log" bin/tokenring cluster -- --limits docs/example/limits.yaml
+start "$out/cluster.log" bin/tokenring cluster -- --limits docs/example/limits.yaml --protect-usage
 cluster=$!
 await grep -q 'nodes are ready' "$out/cluster.log"
 start "$out/app.log" env FLASK_APP=docs/example/app.py "$python" -m flask run --host 127.0.0.1 --port 3000 --no-reload

@@ -25,7 +25,7 @@ type terminal struct {
 
 // newTerminal starts a node and applies a limits file, as the recipes say.
 func newTerminal(t *testing.T, limits string) terminal {
-	term := terminal{node: harness.Start(t, harness.Config{Nodes: 1}).Nodes()[0], dir: t.TempDir()}
+	term := terminal{node: harness.Start(t, harness.Config{Nodes: 1, Flags: []string{"--protect-usage"}}).Nodes()[0], dir: t.TempDir()}
 	writeFile(t, term.dir, "limits.yaml", limits)
 	term.run(t, "tokenring limits apply limits.yaml")
 	return term
@@ -76,7 +76,7 @@ func (term terminal) readCSV(t *testing.T, name string) (rows []map[string]strin
 func TestRecipeSaaSPlans(t *testing.T) {
 	server{program: "curl"}.need(t)
 	blocks := examples(t, "SaaS plans")
-	free, pro, reprice, boost, export := blocks[1], blocks[2], blocks[3], blocks[4], blocks[5]
+	begin, free, pro, reprice, boost, export := blocks[1], blocks[2], blocks[3], blocks[4], blocks[5], blocks[6]
 	// The recipe's billing day may begin during the test, so a day that is two weeks away takes its place.
 	end := time.Now().UTC().AddDate(0, 0, 14)
 	term, used := newTerminal(t, blocks[0]), int64(0)
@@ -90,6 +90,7 @@ func TestRecipeSaaSPlans(t *testing.T) {
 			t.Fatalf("%s: %s, expected %d per second, and %d of %d used", command, out, perSecond, used, monthly)
 		}
 	}
+	term.run(t, begin)
 	check(free, 5, 1000)
 	check(pro, 100, 100_000)
 	check(free, 5, 1000)

@@ -29,7 +29,7 @@ var recipes = map[string]int{
 	"Wait at a gateway":                   1,
 	"Workers under a vendor's two limits": 2, // test/vendor_recipe_test.go
 	"Priorities":                          1,
-	"SaaS plans":                          6,
+	"SaaS plans":                          7,
 	"Quota notices":                       1,
 	"LLM budget":                          1,
 	"Middleware":                          3,

@@ -26,6 +26,11 @@ crash_two_nodes() {
 	kill -KILL $(sed -n 's/.* pid //p' bin/example/cluster.log | tail -n 2)
 	while listening 8090 || listening 8100; do sleep 0.05; done 2>/dev/null
 }
+bill_since_2020() {
+	PYTHONPATH=docs/example:transport/client/python "$python" -c 'import invoices, plans
+invoices.BILLING_BEGAN = invoices.BILLING_BEGAN.replace(year=2020)
+invoices.read_usage(plans.CUSTOMERS["pro-key"], "current")'
+}
 closed() { for port in 3000 8080 8090 8100; do ! listening $port 2>/dev/null || echo "$port is open"; done; echo closed; }`
 
 // afterTheWalkThrough has the refusals of the application, and the ways in which make example ends.
@@ -41,6 +46,10 @@ $ ask 'invoice?period=previous' -H 'X-Api-Key: pro-key'
 No usage is on record for the previous period 404
 $ ask 'invoice?period=next' -H 'X-Api-Key: pro-key'
 The period must be current or previous 400
+$ curl -so /dev/null -w '%{http_code}' -X DELETE 127.0.0.1:8082/v1/limits/monthly
+409
+$ bill_since_2020 2>&1 | tail -n 1
+invoices.Unavailable: the cluster's records do not reach back to the start of billing
 $ crash_two_nodes; ask invoice -H 'X-Api-Key: pro-key' | cut -d: -f1
 No invoice, because the usage report is incomplete 503
 $ docs/example/run.sh || echo "status $?"
@@ -64,10 +73,15 @@ func TestMakeExample(t *testing.T) {
 	testneed.Program(t, "curl")
 	testneed.Program(t, "make")
 	hasModules := func(python string) bool { return exec.Command(python, "-c", "import flask, h11").Run() == nil }
-	if !hasModules("/usr/bin/python3") && !hasModules("python3") {
+	python := "/usr/bin/python3"
+	if !hasModules(python) {
+		python = "python3"
+	}
+	if !hasModules(python) {
 		testneed.Missing(t, "python3 with flask, h11")
 	}
 	shell := newShell(t)
+	shell.Env = append(shell.Env, "python="+python)
 	for _, dir := range []string{"docs/example", "transport/client/python/tokenring"} {
 		must(t, os.CopyFS(filepath.Join(shell.Dir, dir), os.DirFS("../../"+dir)))
 	}

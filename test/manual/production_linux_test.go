@@ -31,6 +31,9 @@ scp -r tokenring_*.deb 10.0.0.4:
 ssh 10.0.0.4 sudo apt install ./tokenring_*.deb
 printed 10.0.0.4
 eventually has_members 4
+for host in 10.0.0.{1,4}; do
+	[[ $(ssh $host 'tokenring limits rm api 2>&1 || :') == *'has billed usage'* ]]
+done
 
 printed --renew --san lb.example
 for host in 10.0.0.{1,2,3,4}; do
