@@ -96,6 +96,7 @@ func namesOfGaps(t *testing.T) (names []string) {
 	n := startBilled(t, 1).Nodes()[0]
 	chargeKeys(t, n, 1, 1)
 	n.Command("limits", "set", "api", "--unlimited", "--unset", "keep-usage")
+	sent(t, n.HTTP, request{"POST", "/v1/check", `{"limit":"api","key":"k"}`, 200})
 	n.Command("limits", "set", "api", "--quota", "5/876000h", "--keep-usage", "35d")
 	open := openGapsOf(t, n)
 	if len(open) != 1 {

@@ -79,7 +79,7 @@ func TestProtectionRefusesAWrongFile(t *testing.T) {
 		c.WaitReady()
 		expectLastGood("after a join", second)
 
-		second.Command("limits", "apply", string(file), "--discard-usage")
+		second.Command("limits", "apply", string(file), "--prune", "--discard-usage")
 		for _, n := range c.Nodes() {
 			awaitRefusal(t, n, 0)
 			if open := openGapsOf(t, n); len(open) > 0 {
@@ -138,7 +138,7 @@ func TestWrongFileWithoutProtectionIsAGap(t *testing.T) {
 		awaitDoctor(t, n, "keep_usage")
 
 		restartWith("limits: [{name: api, rate: 5/s}]\n")
-		n.Command("key", "api", slices.Collect(maps.Keys(used))[0]) // a peek is no check
+		n.Command("key", "show", "api", slices.Collect(maps.Keys(used))[0]) // a peek is no check
 		restartWith(rightFile)
 		expectUsage(t, exportUsage(t, n, "api"), used)
 		awaitDoctor(t, n, "")

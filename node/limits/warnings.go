@@ -259,8 +259,7 @@ func (s *Spec) EditWarnings(before *Spec) (all []Fault) {
 		return all
 	}
 	if field := before.billing().Conflict(s.billing()); before.KeepUsage != nil && (field == "quota" || field == "keep_usage") {
-		all = append(all, Fault{Field: field, Message: "any usage that was billed so far is at risk: if this edit is a mistake, undo it at once. " +
-			"tokenring gaps lists the loss, and --protect-usage prevents it"})
+		all = append(all, Fault{Field: field, Message: "usage that was billed under the former value is not kept: if an invoice needs it, undo this edit at once"})
 	}
 	if s.endsPeriodOf(before, time.Now()) {
 		all = append(all, Fault{Field: "timezone", Message: "is already in the next period, so the current one ends with this edit: keys get their " +

@@ -118,7 +118,7 @@ func TestEveryOperation(t *testing.T) {
 	leases(s.client)
 	edits(s.admin)
 	state(s.admin)
-	gaps(s.admin)
+	gaps(s.admin, s.client)
 	diagnostics(s.admin)
 	for _, path := range []string{"/healthz", "/readyz", "/healthcheck", "/openapi.json"} {
 		s.client.valid(200, "GET "+path, "")
@@ -312,10 +312,11 @@ func state(p port) {
 }
 
 // gaps causes a gap, by taking keep_usage from a quota for a moment, and accepts it.
-func gaps(p port) {
+func gaps(p, client port) {
 	const billed = `{"quota":"5/876000h","keep_usage":"35d"}`
 	for _, limit := range []string{billed, `{"unlimited":true}`, billed} {
 		p.valid(200, "PUT /v1/limits/billed", limit)
+		client.valid(200, "GET /v1/check?limit=billed", "")
 	}
 	var list struct{ Gaps []json.RawMessage }
 	if body := p.valid(200, "GET /v1/gaps", ""); json.Unmarshal(body, &list) != nil || len(list.Gaps) == 0 {

@@ -7,6 +7,7 @@ import (
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/replication"
 	"github.com/tokenring/tokenring/node/usage"
+	"github.com/tokenring/tokenring/transport/embedded/internal/volatile"
 )
 
 // billingTimeout bounds each lookup of billed usage at startup, in Redis and at the seeds. A node that reaches none starts
@@ -80,4 +81,20 @@ func (n *Node) fetchFile(check func(*limits.Set) error) (*limits.Set, error) {
 		return nil, err
 	}
 	return file.Limits, nil
+}
+
+// recommendProtection logs once that a billed quota runs without Config.ProtectUsage. That is the default, and nothing
+// has gone wrong yet, so it is no warning.
+func (n *Node) recommendProtection(set *limits.Set) {
+	if n.config.ProtectUsage {
+		return
+	}
+	for name, l := range volatile.LimitsOf(set) {
+		if l.Billing().Keep > 0 {
+			n.recommended.Do(func() {
+				n.config.Logger.Info("a wrong edit or limits file can erase billed usage: set --protect-usage on all nodes", "limit", name)
+			})
+			return
+		}
+	}
 }
