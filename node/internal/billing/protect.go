@@ -183,11 +183,18 @@ func (b *Book) Discard(next *limits.Entry, by string) (found bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := b.follow()
-	for _, e := range b.history(next.Limit).Eras {
-		if e.billing.Keep() > 0 && !e.isAccepted() && e.billing.Conflict(next.Billing()) != "" {
+	h, w := b.history(next.Limit), b.watchOf(next.Limit)
+	conflicts := func(e *era) bool { return !e.isAccepted() && e.billing.Conflict(next.Billing()) != "" }
+	if !h.has(func(e *era) bool { return e.billing.Keep() > 0 && conflicts(e) }) {
+		return false
+	}
+	for _, e := range h.Eras {
+		// What was counted without keep_usage has become part of the billed usage, unless it has a gap of its own.
+		_, damagedUntil := h.damage(e, w)
+		isPart := e.billing.Keep() > 0 || (e.billing.Quota.IsQuota() && damagedUntil == 0)
+		if isPart && conflicts(e) {
 			b.accept(next.Limit, e, by, "--discard-usage", now)
-			found = true
 		}
 	}
-	return found
+	return true
 }
