@@ -40,12 +40,14 @@ type Book struct {
 	// pins is replaced when it changes, and applied is the last value that the registry is known to have.
 	pins, applied atomic.Pointer[map[string]limits.Terms]
 
-	mu        sync.Mutex // guards the fields below, and those of all watches that are not atomic
-	histories map[string]*History
-	changed   map[string]bool // the names that the next call of Changes returns
-	restored  map[string]bool // the quotas that have buckets on disk
-	joined    bool            // this node has had the edits of its cluster
-	isUrgent  bool            // a change should not wait for the next periodic write
+	mu          sync.Mutex // guards the fields below, and those of all watches that are not atomic
+	histories   map[string]*History
+	changed     map[string]bool // the names that the next call of Changes returns
+	restored    map[string]bool // the quotas that have buckets on disk
+	mayBeBilled map[string]bool // the limits whose histories are saved and sent even if they have no quota
+	joined      bool            // this node has had the edits of its cluster
+	isAlone     bool            // see Hooks.Alone; as of the last check
+	isUrgent    bool            // a change should not wait for the next periodic write
 }
 
 // inForce has a watch for each limit of a set. It is immutable.
@@ -76,7 +78,7 @@ const reopenAfter = int64(time.Minute)
 func New(current func() *limits.Set, now func() time.Time) *Book {
 	b := &Book{
 		limits: current, now: now, wake: make(chan struct{}, 1),
-		histories: map[string]*History{}, changed: map[string]bool{}, restored: map[string]bool{},
+		histories: map[string]*History{}, changed: map[string]bool{}, restored: map[string]bool{}, mayBeBilled: map[string]bool{},
 	}
 	b.current.Store(new(inForce))
 	b.pins.Store(&map[string]limits.Terms{})
@@ -92,8 +94,10 @@ func (b *Book) Checked(set *limits.Set, name string, counted bool) {
 			return
 		}
 	}
+	isAlone := b.hooks.Alone != nil && b.hooks.Alone()
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	b.isAlone = isAlone
 	now := b.follow()
 	e := set.Find(limits.ID{Limit: name})
 	if e == nil {
@@ -179,7 +183,11 @@ func (b *Book) record(w *watch, counted bool, now int64) {
 	isFirst := !w.wasChecked
 	w.wasChecked = true
 	b.add(w.name, e, now)
-	if isFirst && b.histories[w.name].wasBilled() {
+	if b.isAlone { // the cluster may bill any limit, and must learn of these checks even if this node restarts first
+		b.mayBeBilled[w.name] = true
+		b.markChanged(w.name)
+	}
+	if isFirst && (b.isAlone || b.histories[w.name].wasBilled()) {
 		b.isUrgent = true
 		b.signal()
 	}
@@ -240,12 +248,13 @@ func (b *Book) Poll(joined bool, onQuota func(name string, first, discarded int6
 		}
 		if w == nil && h.isObsolete(now) {
 			delete(b.histories, name)
+			delete(b.mayBeBilled, name)
 		}
 		b.updatePin(name, now)
 	}
 }
 
-// InUse reports whether any quota has been billed.
+// InUse reports whether any quota has been billed, or this node decides checks without a way to know.
 func (b *Book) InUse() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -254,5 +263,5 @@ func (b *Book) InUse() bool {
 			return true
 		}
 	}
-	return false
+	return b.isAlone
 }

@@ -17,6 +17,8 @@ type Hooks struct {
 	Publish func(context.Context) error
 	// Await waits for the latest books of the other nodes.
 	Await func(context.Context)
+	// Alone reports whether the node has reached none of its seeds. A check may wait for it.
+	Alone func() bool
 	// HasUsage reports whether a report of a limit has any row.
 	HasUsage func(ctx context.Context, name string) bool
 }

@@ -68,8 +68,10 @@ func (b *Book) addReset(name string, in reset) {
 // isShared reports whether other nodes need a history, which may be nil. They need none of a limit that never was a quota.
 func (h *History) isShared() bool { return h != nil && (h.firstQuotaCheck() != 0 || len(h.Resets) > 0) }
 
+func (b *Book) exports(name string) bool { return b.mayBeBilled[name] || b.histories[name].isShared() }
+
 func (b *Book) markChanged(name string) {
-	if b.histories[name].isShared() {
+	if b.exports(name) {
 		b.changed[name] = true
 		b.hasChanges.Store(true)
 	}
@@ -97,7 +99,7 @@ func (b *Book) Export(includes func(name string) bool) Histories {
 	defer b.mu.Unlock()
 	all := Histories{}
 	for name, h := range b.histories {
-		if !h.isShared() || (includes != nil && !includes(name)) {
+		if !b.exports(name) || (includes != nil && !includes(name)) {
 			continue
 		}
 		copied := History{Resets: h.Resets}
@@ -118,6 +120,7 @@ func (b *Book) Merge(all Histories) {
 	defer b.mu.Unlock()
 	now := b.now().UnixNano()
 	for name, h := range all {
+		b.mayBeBilled[name] = true
 		for _, in := range h.Eras {
 			if in == nil {
 				continue
