@@ -181,8 +181,7 @@ func movesUsage(field string) bool {
 // damage returns the dates between which reports under the quota in force may lack checks because of an era. to is 0 if
 // they lack none. Periods that a shorter keep_usage has discarded are left to the register of gaps: see Book.Poll.
 func (h *History) damage(e *era, w *watch) (from, to int64) {
-	own := h.find(w.billing)
-	cameBetween := own != nil && e.ranAfter(own.First)
+	cameBetween := h.has(func(own *era) bool { return own != e && own.continuesIn(w) && e.ranAfter(own.First) })
 	isBilled := w.billing.Keep() > 0
 	field := e.billing.Conflict(w.billing)
 	hasOtherKeys := e.billing.Secret != w.billing.Secret || e.billing.ColocateWith != w.billing.ColocateWith
@@ -204,6 +203,11 @@ func (h *History) damage(e *era, w *watch) (from, to int64) {
 		}
 	}
 	return e.First, e.Uncounted
+}
+
+// continuesIn reports whether the terms in force are those of a billed era, apart from the length of keep_usage.
+func (e *era) continuesIn(w *watch) bool {
+	return e.billing.Keep() > 0 && (e.billing.Conflict(w.billing) == "" || w.billing.Conflict(e.billing) == "")
 }
 
 // ranAfter reports whether the era was in force after a date, for another reason than an edit that was still spreading.
