@@ -40,13 +40,18 @@ func (b *Book) Gaps(name string) (all []usage.Interval) {
 	if h == nil {
 		return nil
 	}
+	own := h.find(w.billing)
+	hasUncounted := own != nil && own.Uncounted != 0
 	for _, e := range h.Eras {
 		if e.billing == w.billing {
 			continue
 		}
 		from, to := h.damage(e, w)
-		if movesUsage(e.risk(w, now)) { // the report may not even have the period that its reader expects
+		switch field := e.risk(w, now); {
+		case movesUsage(field): // the report may not even have the period that its reader expects
 			from, to = 0, now
+		case field != "" && hasUncounted: // without keep_usage, degraded checks are not owed
+			from, to = min(from, own.First), now
 		}
 		if to != 0 {
 			all = append(all, e.interval(name, from, min(to, now)))
