@@ -35,7 +35,7 @@ func (b *Cell) Join(other Cell, now calendar.Moment) (c Change, exact bool) {
 	exact = ours.Join(editLedger(theirs, old, l, now))
 	written := max(b.written(), other.written())
 	if k, ok := l.kind().kind.(historyKind); ok && l.kind() == old.kind() {
-		history = k.joinHistory(history, otherHistory, now)
+		history = k.joinHistory(l.unlessForeign(history, otherHistory), l.unlessForeign(otherHistory, history), now)
 	}
 	b.clearLedger()
 	b.setHistory(history)
@@ -71,6 +71,27 @@ func (b *Cell) PreferBilled(other *Cell, current func(*Cell) Limit, now calendar
 	if n.KeepsUsage() && o.IsQuota() && !n.sameUnit(o.Limit) {
 		older.setHistory("") // it may end later, and would replace the previous period
 	}
+}
+
+// unlessForeign returns h, or none if only other has a period of the billed quota l. A bucket keeps its history when it
+// adopts l, and a period of another quota must not replace the billed one.
+func (l Limit) unlessForeign(h, other History) History {
+	if l.KeepsUsage() && !l.hasPeriodOf(h) && l.hasPeriodOf(other) {
+		return ""
+	}
+	return h
+}
+
+// hasPeriodOf reports whether the period of a history is about as long as those of the quota.
+func (l Limit) hasPeriodOf(h History) bool {
+	past, _, _ := readPast(h)
+	length, usual := past.End-past.Begin, int64(l.period().OnDay(0).Length())
+	slack := usual / 6 // for February and daylight saving time
+	longest := usual + slack
+	if l.Monthly() { // a new billing day joins two months
+		longest += usual
+	}
+	return usual-slack <= length && length <= longest
 }
 
 // sameUnit reports whether two quotas have periods of the same length, in any time zone.
