@@ -75,7 +75,9 @@ func (s *Store) Usage(partition int, q UsageQuery, into []KeyUsage) ([]KeyUsage,
 		t = b.asPeek()
 		if current != nil {
 			(*current)(&t)
-			view = b.Under(t.request(), now)
+			if !s.spares(b, &t) { // the node that serves the report may have the right limit, and know of no gap
+				view = b.Under(t.request(), now)
+			}
 		}
 		if p, ok := view.Usage(q.Previous, q.Keep, now); ok {
 			tier := b.TierOf(p)

@@ -84,6 +84,13 @@ func (s *Store) FollowEdits(current func(*Take)) { s.currentLimit.Store(&current
 // leaves idle buckets as they are, so that the edit can be undone. It is called while a partition is locked.
 func (s *Store) SpareUsage(isAtRisk func(name string) bool) { s.isAtRisk.Store(&isAtRisk) }
 
+// spares reports whether an idle bucket keeps its billed quota instead of the limit of a take: see SpareUsage.
+func (s *Store) spares(b *entry, t *Take) bool {
+	own, isAtRisk := b.Rule.Value().Limit, s.isAtRisk.Load()
+	mayLoseUsage := own.KeepsUsage() && !t.Limit.Preserves(Limit(own))
+	return mayLoseUsage && isAtRisk != nil && (*isAtRisk)(t.Name)
+}
+
 // followEdit gives the bucket at position i its current limit, if that saves its usage from expiry or eviction.
 // Unbilled caches the last quota for which no edit has turned on Billing.Keep, which saves the lookup for most buckets.
 func (s *shard) followEdit(i int, current func(*Take), unbilled *unique.Handle[algo.Rule], now calendar.Moment) {
@@ -99,9 +106,7 @@ func (s *shard) followEdit(i int, current func(*Take), unbilled *unique.Handle[a
 		*unbilled = b.Rule
 		return
 	}
-	own, isAtRisk := b.Rule.Value().Limit, s.account.store.isAtRisk.Load()
-	mayLoseUsage := own.KeepsUsage() && !t.Limit.Preserves(Limit(own))
-	if mayLoseUsage && isAtRisk != nil && (*isAtRisk)(t.Name) {
+	if s.account.store.spares(b, &t) {
 		return
 	}
 	s.transform(i, now, func(b *entry, now calendar.Moment) algo.Change { return b.Prolong(t.request(), now) })
