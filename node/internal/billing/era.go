@@ -193,10 +193,10 @@ func (h *History) damage(e *era, w *watch) (from, to int64) {
 		return 0, 0
 	case hasOtherKeys, field == "quota" && e.billing.Keep() > 0:
 		return 0, e.Last
-	case !isBilled:
-		return 0, 0
 	case cameBetween && (field == "quota" || e.Terms.EndsPeriodOf(&w.terms, time.Unix(0, e.Adopted))):
 		return 0, e.Last
+	case !isBilled:
+		return 0, 0
 	case field == "quota": // the edit has carried over the usage of the last period, but not that of earlier ones
 		if begin, _ := e.billing.Quota.Period(time.Unix(0, e.Last)); begin.UnixNano() > e.First {
 			return 0, max(begin.UnixNano(), e.Uncounted)
