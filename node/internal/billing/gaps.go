@@ -53,8 +53,11 @@ func (b *Book) Gaps(name string) (all []usage.Interval) {
 		case field != "" && hasUncounted: // without keep_usage, degraded checks are not owed
 			from, to = min(from, own.First), now
 		}
+		if now-to < editSpread { // the era may go on at another node, which sends its dates once per second
+			to = now
+		}
 		if to != 0 {
-			all = append(all, e.interval(name, from, min(to, now)))
+			all = append(all, e.interval(name, from, to))
 		}
 	}
 	for _, r := range h.Resets {
