@@ -107,6 +107,7 @@ func (n *Node) takeFromOwnStore(ctx context.Context, takes []bucket.Take, outs [
 		}
 		if takes[i].Age > 0 {
 			takes[i].Timeout = n.config.Budget // a late operation may have been in transit for the sender's timeout, which equals this node's
+			n.witnessLate(set, &takes[i])
 		}
 	}
 	n.config.Store.Take(ctx, takes, outs)

@@ -59,3 +59,14 @@ func (n *Node) witness(set *countedLimits, name string, counted bool) {
 		n.config.Witness.Checked(set.Set, name, counted)
 	}
 }
+
+// witnessLate records a late operation that misses its period: without keep_usage, it counts in the current one instead.
+func (n *Node) witnessLate(set *countedLimits, t *bucket.Take) {
+	if !t.Limit.IsQuota() || keepsUsage(t.Limit) {
+		return
+	}
+	now := n.now()
+	if begin, _ := t.Limit.Period(now); now.Sub(begin) < t.Age {
+		n.witness(set, t.Name, false)
+	}
+}
