@@ -95,7 +95,8 @@ func (s *Store) spares(b *entry, t *Take) bool {
 // Unbilled caches the last quota for which no edit has turned on Billing.Keep, which saves the lookup for most buckets.
 func (s *shard) followEdit(i int, current func(*Take), unbilled *unique.Handle[algo.Rule], now calendar.Moment) {
 	b := &s.entries[i]
-	expires := b.ExpiresBy(now.Mono+int64(2*sweepRound), now)
+	hasOnlyHistory := b.Rule.Value().KeepsUsage() && b.Deficit() <= 0 // which expires by its own keep_usage
+	expires := hasOnlyHistory || b.ExpiresBy(now.Mono+int64(2*sweepRound), now)
 	mayBecomeBilled := b.Rule != *unbilled && b.Rule.Value().IsQuota() && !b.Rule.Value().KeepsUsage()
 	if !expires && !mayBecomeBilled {
 		return
