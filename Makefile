@@ -152,6 +152,7 @@ chaos-unit:
 
 chaos-simulation:
 	$(SIMULATE) -timeout 90m -run 'Once|Broken' -seeds 2000
+	$(SIMULATE) -timeout 30m -run WrongLimits -seeds 2000
 	$(SIMULATE) -timeout 30m -run Promises -seeds 100
 	$(SIMULATE) -timeout 30m -run PartialFaults -seeds 100
 	$(SIMULATE) -timeout 30m -run Ceiling -seeds 20

@@ -45,6 +45,7 @@ type cluster struct {
 	processes  []*process // ended ones too
 	registry   *limits.Registry
 	edits      []edit
+	deployment *deployment // replaces the two above, if each node has its own limits
 	ledger     *ledger
 	timed      *timeline
 	attempts   attempts

@@ -55,6 +55,21 @@
 // let clocks jump by a minute to five years, and restart nodes with such clocks. They call only billed quotas, since the other
 // audits compare times to the millisecond.
 //
+// # Wrong limits
+//
+// In TestWrongLimits each node has its own limits file, registry and journals, and even seeds run with --protect-usage. A billed
+// quota gets another period or kind, becomes unlimited, secret or colocated, loses some or all of its keep_usage, or is deleted.
+// That comes by a command, a reload, a restart or crash of one node or all, or a new node, also during a network partition. It is
+// undone with or without checks in between. Seeds also draw harmless edits and discards, which a stopped node may miss, and the
+// period ends at any point.
+//
+//   - With protection, no node that can know of the usage applies the mistake, and none of its checks is lost unless discarded (I18).
+//   - Without it, a node lists an open gap as soon as it applies the mistake.
+//   - Each missing check lies in a gap. A complete report is exact, except for the 2 s before a crash, and for what was damaged
+//     before an acceptance or a discard (I17).
+//   - No harmless edit, correction or discard is refused. None leaves an open gap, nor does a mistake that no check has met.
+//   - A healed cluster lists a gap for each incomplete report, and accepting them makes the reports complete.
+//
 // # Windows, reservations and lockouts
 //
 // Their usage expires, so digits cannot show it. Instead, the test sees each decision of a store on these limits, and keeps

@@ -137,10 +137,16 @@ func (c *cluster) startWithClock(m *machine, wrong time.Duration) {
 	})
 	p.server = peer.NewServer(peer.ServerConfig{ID: m.id, Boot: p.boot, Decider: p.node, Hearer: p.keeper, Usage: reader})
 	p.relay = peer.EnableRelay(p.pool, p.server, slog.New(slog.DiscardHandler))
+	if c.deployment != nil {
+		c.deployment.assemble(p, reader)
+	}
 	if m.disk != nil {
 		head, err := m.disk.ReadBuckets(p.keeper.Restore)
 		c.must(err)
 		p.keeper.Await(head)
+	}
+	if c.deployment != nil {
+		c.deployment.restoreLimits(p)
 	}
 	c.keepWriting(p)
 	p.buckets.Start()
@@ -267,6 +273,9 @@ func (c *cluster) gossip(p *process) {
 		if last := p.heard[other]; time.Since(last.at) < suspicion {
 			view = append(view, other.member(last.state))
 		}
+	}
+	if c.deployment != nil {
+		c.deployment.catchUp(p, side[1:])
 	}
 	if !slices.Equal(view, p.view) {
 		p.view = append(members.View(nil), view...)
