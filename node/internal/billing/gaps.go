@@ -20,7 +20,7 @@ func (e *era) id(name string) string {
 // interval returns the gap of an era as reports list it.
 func (e *era) interval(name string, from, to int64) usage.Interval {
 	in := usage.Interval{Reason: usage.NotKept, From: from, To: to, ID: e.id(name)}
-	if a := e.Accepted; e.Last <= a.Covers {
+	if a := e.Accepted; e.isCovered() {
 		in.Accepted = usage.Acceptance{At: a.At, By: a.By, Reason: a.Reason}
 	}
 	return in
@@ -139,8 +139,13 @@ func (b *Book) Accept(id, by, reason string) (usage.Interval, bool) {
 // acceptSlack is how long an accepted era may go on, while a command saves its acceptance and then sends its edit.
 const acceptSlack = int64(5 * time.Second)
 
+// isCovered reports whether the acceptance of an era covers all of it. The slack is not for a node that adopts it anew.
+func (e *era) isCovered() bool {
+	return e.Last <= e.Accepted.Covers && e.Adopted <= e.Accepted.Covers-acceptSlack
+}
+
 func (b *Book) accept(name string, e *era, by, reason string, now int64) {
-	if e.Last <= e.Accepted.Covers {
+	if e.isCovered() {
 		return
 	}
 	accepted := *e
