@@ -84,10 +84,10 @@ func (s *Store) FollowEdits(current func(*Take)) { s.currentLimit.Store(&current
 // leaves idle buckets as they are, so that the edit can be undone. It is called while a partition is locked.
 func (s *Store) SpareUsage(isAtRisk func(name string) bool) { s.isAtRisk.Store(&isAtRisk) }
 
-// spares reports whether an idle bucket keeps its billed quota instead of the limit of a take: see SpareUsage.
+// spares reports whether an idle bucket keeps its quota instead of the limit of a take: see SpareUsage.
 func (s *Store) spares(b *entry, t *Take) bool {
 	own, isAtRisk := b.Rule.Value().Limit, s.isAtRisk.Load()
-	mayLoseUsage := own.KeepsUsage() && !t.Limit.Preserves(Limit(own))
+	mayLoseUsage := own.IsQuota() && !t.Limit.Preserves(Limit(own)) // it may have yet to adopt keep_usage
 	return mayLoseUsage && isAtRisk != nil && (*isAtRisk)(t.Name)
 }
 
