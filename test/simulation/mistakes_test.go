@@ -266,6 +266,12 @@ func (o *operator) runMistake(wrong definition, way rollout, lasts time.Duration
 
 // rejoin heals the cluster while clients go on.
 func (o *operator) rejoin() {
+	for s := range o.allSales {
+		// As in auditStatement, a check in doubt may reach its owner after the period has ended.
+		if s.degraded && !o.net.whole() && time.Since(s.at) <= ackTimeout {
+			s.resent = time.Now()
+		}
+	}
 	o.reconnect()
 	o.trade(time.Second)
 	o.heal()

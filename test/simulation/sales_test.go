@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -31,6 +32,7 @@ type sale struct {
 	digit             int
 	origin            *process
 	at, answered      time.Time
+	resent            time.Time // when a partition has healed that its connection may have survived
 	allowed, degraded bool
 
 	exposed    bool // a mistake or the end of a node may have cost it, but only within an open gap
@@ -188,7 +190,7 @@ func (o *operator) auditReportsOf(p *process) (gaps []usage.Interval) {
 
 func (o *operator) auditSale(s *sale, r *salesReport) {
 	got := (r.used[s.key] + r.used[secretKey(s.key)]) >> (2 * s.digit) & 3
-	latest := s.answered
+	latest := cmp.Or(s.resent, s.answered)
 	if s.degraded { // an owner dates an owed check by its age, which lacks the time in transit
 		latest = latest.Add(o.net.latency)
 	}
