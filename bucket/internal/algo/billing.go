@@ -402,3 +402,66 @@ func (*quotaKind) validHistory(h History) bool {
 	p, rest, ok := readPast(h)
 	return ok && 0 <= p.Begin && p.Begin < p.End && p.End < math.MaxInt64 && rest.Valid()
 }
+
+// PreferBilled prepares the merge of two versions of a bucket, so that one from a node with other limits does not erase the
+// billed usage of the other. current returns the limit that a version would get with its next check.
+func (b *Cell) PreferBilled(other *Cell, current func(*Cell) Limit, now calendar.Moment) {
+	newer, older := b, other
+	if other.hasNewerLimit(b) {
+		newer, older = other, b
+	}
+	n, o := newer.Rule.Value(), older.Rule.Value()
+	if n.params == o.params || (!n.KeepsUsage() && !o.KeepsUsage()) {
+		return
+	}
+	switch inForce := current(newer); {
+	case !inForce.KeepsUsage() || n.Preserves(inForce):
+	case o.KeepsUsage() && inForce.Preserves(o.Limit):
+		newer.yield(older, now)
+		return
+	}
+	if n.KeepsUsage() && o.IsQuota() && !n.sameUnit(o.Limit) {
+		older.setHistory("") // it may end later, and would replace the previous period
+	}
+}
+
+// unlessForeign returns h, or none if only other has a period of the billed quota l. A bucket keeps its history when it
+// adopts l, and a period of another quota must not replace the billed one.
+func (l Limit) unlessForeign(h, other History) History {
+	if l.KeepsUsage() && !l.hasPeriodOf(h) && l.hasPeriodOf(other) {
+		return ""
+	}
+	return h
+}
+
+// hasPeriodOf reports whether the period of a history is about as long as those of the quota.
+func (l Limit) hasPeriodOf(h History) bool {
+	past, _, _ := readPast(h)
+	length, usual := past.End-past.Begin, int64(l.period().OnDay(0).Length())
+	slack := usual / 6 // for February and daylight saving time
+	longest := usual + slack
+	if l.Monthly() { // a new billing day joins two months
+		longest += usual
+	}
+	return usual-slack <= length && length <= longest
+}
+
+// sameUnit reports whether two quotas have periods of the same length, in any time zone.
+func (l Limit) sameUnit(other Limit) bool {
+	return l.period().OnDay(0).Length() == other.period().OnDay(0).Length()
+}
+
+// yield gives the bucket the billed quota of another version. It keeps its usage only if that was counted in the same periods.
+func (b *Cell) yield(to *Cell, now calendar.Moment) {
+	r, billed := b.Rule.Value(), to.Rule.Value()
+	if r.IsQuota() && r.sameUnit(billed.Limit) {
+		b.adopt(&Request{Limit: billed.Limit, Version: r.Version}, now)
+		return
+	}
+	b.setLists(nil, nil)
+	b.clearLedger()
+	b.setHistory("")
+	billed.Version = r.Version
+	b.Rule = unique.Make(billed)
+	b.Fill(now)
+}
