@@ -7,6 +7,7 @@ import (
 
 	"github.com/tokenring/tokenring/test/harness"
 	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/redistest"
 	"github.com/tokenring/tokenring/test/released"
 	"github.com/tokenring/tokenring/test/wait"
 )
@@ -20,6 +21,8 @@ var erasingFiles = map[string]string{
 	"not kept": "limits: [{name: api, quota: 1000/876000h}]",
 	"deleted":  "limits: [{name: other, rate: 1/s}]",
 }
+
+const lastWithoutProtection = "1a945fd"
 
 // An invoicedCluster runs a release without --protect-usage, or this version with it.
 type invoicedCluster struct {
@@ -135,7 +138,6 @@ func TestReleasedDirectoryIsProtected(t *testing.T) {
 // A cluster gets --protect-usage with a rolling upgrade, loses it with a rollback, and gets it again.
 func TestReleasedRollbackOfProtection(t *testing.T) {
 	long.Only(t)
-	const lastWithoutProtection = "1a945fd"
 	old := harness.Released(t, lastWithoutProtection)
 	inBothBackends(t, func(t *testing.T, flags []string) {
 		c := startInvoiced(t, lastWithoutProtection, 3, flags...)
@@ -174,4 +176,24 @@ func TestReleasedQuotaBecomesProtected(t *testing.T) {
 		t.Fatalf("the deletion got %s, %v, expected a refusal", reply.Body, err)
 	}
 	expectUsage(t, exportUsage(t, n, "api"), map[string]int64{"acme": 7})
+}
+
+func TestReleasedUsageInRedisIsProtected(t *testing.T) {
+	long.Only(t)
+	c := startInvoiced(t, lastWithoutProtection, 1, "--backend", "redis", "--redis-url", redistest.Start(t).URL())
+	c.Nodes()[0].Leave()
+	c.writeFile(erasingFiles["rate"])
+	c.start("", c.Nodes()...)
+	c.refuseAndRestore()
+}
+
+// The other node has no record of its terms, so nothing refuses the file.
+func TestWrongFileBesideAnOldNode(t *testing.T) {
+	long.Only(t)
+	c := startInvoiced(t, lastWithoutProtection, 1)
+	file, n := newOwnFile(t, erasingFiles["rate"]), c.Add()
+	n.Start(file.flag())
+	c.WaitSettled(true)
+	chargeKeys(t, n, 60, 1)
+	wait.For(t, harness.Slow, "a gap at the old node", func() bool { return usageStatus(t, c.Nodes()[0]) == 2 })
 }

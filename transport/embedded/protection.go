@@ -21,6 +21,7 @@ func (n *Node) connectBilling() {
 		OnBilled: n.limits.FollowUsage,
 		Publish:  n.backend.PublishGaps,
 		Await:    func(ctx context.Context) { n.backend.Gaps(ctx, usage.Scope{Await: true}) },
+		Alone:    n.members.Alone,
 		HasUsage: n.usage.HasUsage,
 	})
 }

@@ -157,6 +157,7 @@ func (b *Book) newWatch(e *limits.Entry, previous *watch, now int64) *watch {
 		w.reopensAt = now
 	}
 	if w.billing.Keep() > 0 {
+		b.create(w.name, now)
 		b.signal()
 	}
 	return w

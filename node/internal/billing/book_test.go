@@ -140,6 +140,7 @@ func TestGapsOfEdits(t *testing.T) {
 		"accepted":                      {[]string{billed, "check", rate, "check", billed, "accept", "1h", "check"}, false, false},
 		"accepted and repeated":         {[]string{billed, "check", rate, "check", billed, "accept", rate, "check", billed}, false, true},
 		"intended":                      {[]string{billed, "check", typo, "check", "accept", "1h", "check"}, false, false},
+		"a rate before the first check": {[]string{billed, rate, "check", billed}, false, true},
 		"a rate becomes a quota":        {[]string{rate, "check", billed, "check"}, false, false},
 		"a day is carried over":         {[]string{"quota: 5/day", "check", billed, "check"}, false, false},
 		"earlier days are not":          {[]string{"quota: 5/day", "check", "24h", billed}, false, true},

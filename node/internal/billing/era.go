@@ -12,6 +12,8 @@ import (
 type History struct {
 	Eras   []*era  `json:"eras"`             // at most one for each value of limits.Billing
 	Resets []reset `json:"resets,omitempty"` // sorted by period
+	// Created is when the limit became a quota. It may have no era as one, if it is unused or an earlier release has checked it.
+	Created int64 `json:"created,omitempty"`
 }
 
 // An era says when a limit was used with one value of limits.Billing. All kinds other than quotas share one era.
@@ -187,7 +189,8 @@ func (h *History) damage(e *era, w *watch) (from, to int64) {
 	hasOtherKeys := e.billing.Secret != w.billing.Secret || e.billing.ColocateWith != w.billing.ColocateWith
 	switch {
 	case !e.billing.Quota.IsQuota():
-		if first := h.firstQuotaCheck(); first != 0 && e.ranAfter(first) { // a limit that only later became a quota lacks nothing
+		ranAfter := func(date int64) bool { return date != 0 && e.ranAfter(date) }
+		if ranAfter(h.Created) || ranAfter(h.firstQuotaCheck()) { // a limit that only later became a quota lacks nothing
 			return 0, e.Last
 		}
 		return 0, 0

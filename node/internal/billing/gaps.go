@@ -67,6 +67,26 @@ func (b *Book) Gaps(name string) (all []usage.Interval) {
 	return all
 }
 
+// Erased returns, by limit, the date up to which checks under other terms have erased usage, unless that is accepted. Unlike
+// Gaps, it does not depend on the limits of this node.
+func (b *Book) Erased() map[string]int64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now, until := b.now().UnixNano(), map[string]int64{}
+	for name, h := range b.histories {
+		for _, e := range h.Eras {
+			erases := h.has(func(billed *era) bool {
+				return billed.isBilled(now) && movesUsage(billed.billing.Conflict(e.billing)) && e.ranAfter(billed.First)
+			})
+			replacesUnrecordedQuota := h.firstQuotaCheck() == 0 && h.Created != 0 && e.ranAfter(h.Created)
+			if (erases || replacesUnrecordedQuota) && !e.isCovered() {
+				until[name] = max(until[name], e.Last+editSpread)
+			}
+		}
+	}
+	return until
+}
+
 // AtRisk returns a gap for each era whose billed usage the limits in force lose. Such a limit may have no reports now.
 func (b *Book) AtRisk() (all []usage.OpenGap) {
 	b.mu.Lock()

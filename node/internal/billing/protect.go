@@ -156,7 +156,10 @@ func (b *Book) unrecorded(again bool) (all []*watch) {
 	return all
 }
 
-// Restored says that the disk has buckets of a quota. Call it before Resume.
+// AnyBilled is an argument of Restored for buckets that are not listed by name. It stands for each quota with keep_usage.
+const AnyBilled = ""
+
+// Restored says that buckets of a quota are left from the last run. Call it before Resume.
 func (b *Book) Restored(name string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -168,13 +171,17 @@ func (b *Book) Resume(lastRun *limits.Set) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := b.now().UnixNano()
-	for name := range b.restored {
+	for name := range lastRun.Names() {
 		e := lastRun.Find(limits.ID{Limit: name})
 		if e == nil || e.Quota == "" || b.histories[name].isShared() {
 			continue
 		}
-		const longAgo = 1 // 0 is no date
 		billing := e.Billing()
+		mayHaveBuckets := b.restored[name] || (b.restored[AnyBilled] && billing.Keep() > 0)
+		if !mayHaveBuckets {
+			continue
+		}
+		const longAgo = 1 // 0 is no date
 		b.add(name, &era{billing: billing, Terms: e.Terms, First: longAgo, Last: now, Until: readableUntil(&e.Terms, billing, now)}, now)
 	}
 	clear(b.restored)

@@ -52,6 +52,21 @@ func (e era) rounded(step time.Duration) era {
 	return e
 }
 
+// Created sets History.Created of a limit, unless that is earlier.
+func (b *Book) Created(name string, date int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.create(name, date)
+}
+
+func (b *Book) create(name string, date int64) {
+	if h := b.history(name); date != 0 && (h.Created == 0 || date < h.Created) {
+		h.Created = date
+		b.mayBeBilled[name] = true
+		b.markChanged(name)
+	}
+}
+
 // addReset merges a reset into the history of a limit. The caller holds the lock.
 func (b *Book) addReset(name string, in reset) {
 	h := b.history(name)
@@ -102,7 +117,7 @@ func (b *Book) Export(includes func(name string) bool) Histories {
 		if !b.exports(name) || (includes != nil && !includes(name)) {
 			continue
 		}
-		copied := History{Resets: h.Resets}
+		copied := History{Resets: h.Resets, Created: h.Created}
 		for _, e := range h.Eras {
 			copied.Eras = append(copied.Eras, new(*e))
 		}
@@ -121,6 +136,7 @@ func (b *Book) Merge(all Histories) {
 	now := b.now().UnixNano()
 	for name, h := range all {
 		b.mayBeBilled[name] = true
+		b.create(name, h.Created)
 		for _, in := range h.Eras {
 			if in == nil {
 				continue

@@ -1,6 +1,7 @@
 package gaps
 
 import (
+	"slices"
 	"time"
 
 	"github.com/tokenring/tokenring/node/internal/billing"
@@ -27,6 +28,34 @@ func (r *Register) historiesAfter(after Version) billing.Histories {
 		return nil
 	}
 	return r.book.Export(func(name string) bool { return r.historyChanged[name] > after })
+}
+
+// factsToSend returns the facts for a message, or nil if they are not due. Releases without a book must not call a damaged
+// report complete, beside this node or after a rollback, so they get what edits have erased as omissions.
+func (r *Register) factsToSend(areDue, bookChanged bool) *facts {
+	if !areDue && !bookChanged {
+		return nil
+	}
+	erased := r.book.Erased()
+	if !areDue && len(erased) == 0 {
+		return nil
+	}
+	f := r.facts
+	f.Omitted = slices.Clip(f.Omitted)
+	for name, until := range erased {
+		f.Omitted = append(f.Omitted, omission{Name: name, Reason: string(usage.NotKept), To: until, InBook: true})
+	}
+	return &f
+}
+
+// noteQuota tells the book of a quota in another register, which may be that of a release without a book. created is the
+// date of the last status before the quota existed, if that is known.
+func (r *Register) noteQuota(name string, created int64) {
+	existedBy := r.date()
+	if created > minDate {
+		existedBy = min(existedBy, created+int64(time.Second))
+	}
+	r.book.Created(name, existedBy)
 }
 
 // editGaps returns what a report may lack because of the terms that its limit has had.

@@ -38,6 +38,7 @@ type omission struct {
 	Reason string `json:"r"`
 	From   int64  `json:"f"`
 	To     int64  `json:"t"`
+	InBook bool   `json:"e,omitempty"` // it is only for earlier releases: see factsToSend
 }
 
 func (o omission) gap() gap {
@@ -69,7 +70,7 @@ func (r *Register) touchFacts() {
 
 // Omit records a loss, unless it is dated by a clock that has been set back since: see redate.
 func (r *Register) Omit(loss bucket.Omission) {
-	if o := (omission{loss.Name, loss.Reason, loss.From, loss.To}); !o.liesBeyond(r.date()) {
+	if o := (omission{Name: loss.Name, Reason: loss.Reason, From: loss.From, To: loss.To}); !o.liesBeyond(r.date()) {
 		r.omit(o)
 	}
 }
@@ -194,11 +195,14 @@ func (r *Register) mergeFacts(in *facts, date int64) {
 		}
 	}
 	for _, o := range in.Omitted {
-		if !o.liesBeyond(date) {
+		if !o.InBook && !o.liesBeyond(date) {
 			r.omit(o)
 		}
 	}
 	for name, end := range in.Discarded {
+		if !r.WasQuota(name) {
+			r.noteQuota(name, in.Created[name])
+		}
 		r.create(name, cmp.Or(in.Created[name], minDate))
 		if end <= date+maxClockSkew {
 			r.Discard(name, end)
@@ -241,7 +245,7 @@ func (r *Register) redate(jump int64) {
 	for _, o := range slices.Clone(r.facts.Omitted) {
 		if o.liesBeyond(now) {
 			r.facts.Omitted = slices.DeleteFunc(r.facts.Omitted, func(p omission) bool { return p == o })
-			r.omit(omission{o.Name, o.Reason, min(o.From, now-crashWindow), now})
+			r.omit(omission{Name: o.Name, Reason: o.Reason, From: min(o.From, now-crashWindow), To: now})
 			r.touchFacts()
 		}
 	}

@@ -186,9 +186,7 @@ func (r *Register) encode(after Version, withFacts bool, includes func(*run) boo
 			m.Runs = append(m.Runs, x)
 		}
 	}
-	if withFacts {
-		m.Facts = &r.facts
-	}
+	m.Facts = r.factsToSend(withFacts, len(m.Billing) > 0)
 	data, _ := json.Marshal(m) // cannot fail for this type
 	return data, r.version
 }

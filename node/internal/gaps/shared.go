@@ -78,7 +78,7 @@ func (s *Shared) Update(unbilled []bucket.Omission, urgent bool) (owing bool) {
 			continue
 		}
 		if !s.recorded[o] {
-			s.register.omit(omission{o.Name, o.Reason, o.From + s.clockOffset, o.To + s.clockOffset})
+			s.register.omit(omission{Name: o.Name, Reason: o.Reason, From: o.From + s.clockOffset, To: o.To + s.clockOffset})
 		}
 		recorded[o] = true
 	}
@@ -118,7 +118,7 @@ func (s *Shared) Succeed(billed []string) {
 			continue
 		}
 		for _, name := range billed {
-			s.register.omit(omission{name, string(usage.Silent), x.Seen, s.self.Began})
+			s.register.omit(omission{Name: name, Reason: string(usage.Silent), From: x.Seen, To: s.self.Began})
 		}
 	}
 }
@@ -146,7 +146,7 @@ func (s *Shared) add(x debtor) {
 	oldest := s.byAge()[0]
 	for name := range oldest.Owed {
 		if g := s.debtOf(oldest, name); s.register.acceptanceOf(g) == nil {
-			s.register.omit(omission{name, string(usage.Lost), g.From, cmp.Or(g.To, oldest.Seen+crashWindow)})
+			s.register.omit(omission{Name: name, Reason: string(usage.Lost), From: g.From, To: cmp.Or(g.To, oldest.Seen+crashWindow)})
 		}
 	}
 	delete(s.runs, oldest.Boot)
@@ -289,6 +289,7 @@ func (s *Shared) WasRead(wasLost bool) {
 	if s.register.facts.Began != 0 {
 		return
 	}
+	s.register.book.Restored(billing.AnyBilled) // at most an earlier release has written the record, without a book
 	s.register.begin(s.CountedSince())
 	for _, x := range s.runs {
 		if x.Boot != s.self.Boot {
