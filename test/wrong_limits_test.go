@@ -82,6 +82,9 @@ func TestProtectionRefusesAWrongFile(t *testing.T) {
 		second.Command("limits", "apply", string(file), "--prune", "--discard-usage")
 		for _, n := range c.Nodes() {
 			awaitRefusal(t, n, 0)
+			if strings.Contains(n.Log(), "undo this edit") {
+				t.Errorf("%s advises to undo a deliberate discard", n.ID)
+			}
 			if open := openGapsOf(t, n); len(open) > 0 {
 				t.Errorf("after the discard, %s lists %+v", n.ID, open)
 			}
@@ -118,6 +121,24 @@ func TestRedisKnowsWhatIsBilled(t *testing.T) {
 	redis.Do("FLUSHALL")
 	if after := exportUsage(t, n, "api").CountedSince; after == since {
 		t.Errorf("an empty Redis still vouches for the time since %v", since)
+	}
+}
+
+func TestDiskStandsInForRedisAtStartup(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	redis, file := redistest.Start(t), newOwnFile(t, rightFile)
+	flags := []string{"--backend", "redis", "--redis-url", redis.URL(), "--protect-usage", file.flag()}
+	c := harness.Start(t, harness.Config{Nodes: 1, Data: true, Flags: flags})
+	n := c.Nodes()[0]
+	chargeKeys(t, n, 50, 1)
+	n.Leave()
+	redis.Kill()
+	file.write(t, typoFile)
+	n.Restart()
+	c.WaitReady()
+	if shown := n.Operate("GET", "/v1/limits", ""); !strings.Contains(shown, "77/876000h") {
+		t.Errorf("the limits are %s", shown)
 	}
 }
 

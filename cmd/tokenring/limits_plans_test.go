@@ -61,7 +61,7 @@ func TestEditsOfPlansAndExpiry(t *testing.T) {
 		{"set saas --quota 2000/month", "saas: quota 2000/month, " + billing + "\n  before: quota 1000/month, " + billing +
 			"\n3 plans and 4 overrides not changed: see tokenring limits get saas"},
 		{"set saas --unset keep-usage,plan_from", "saas: quota 1000/month, anchor_day: 1\n  before: quota 1000/month, " + billing +
-			"\nwarning: keep_usage: usage that was billed under the former value is not kept: if an invoice needs it, undo this edit at once"},
+			"\nwarning: keep_usage: any usage that was billed under the former value may be lost: if an invoice needs it, undo this edit at once"},
 		{"set new --quota 5/month --anchor-day 31 --keep-usage 2d", "new: quota 5/month, anchor_day: 31, keep_usage: 2d (new)"},
 
 		{"set saas --key k --plan pro --anchor-day 17 --expires 2099-01-01", "saas for k: plan pro, anchor_day: 17, expires: 2099-01-01T00:00:00Z (new)"},

@@ -41,7 +41,7 @@ func (b *billingStart) gaps(countedSince time.Time) []usage.Gap {
 			"upgrade it if it runs an earlier release"}}
 	case countedSince.After(b.latest):
 		return []usage.Gap{{Reason: notCounted, Message: fmt.Sprintf("usage is counted since %s, which is later than --counted-since %s: "+
-			"the cluster may have lost its data", countedSince.Format(time.RFC3339), b.text)}}
+			"the cluster may have lost its data. Restore its directories, or pass a later time", countedSince.Format(time.RFC3339), b.text)}}
 	}
 	return nil
 }

@@ -36,31 +36,32 @@ func (t *Terms) Billing() Billing {
 // Keep returns keep_usage, or 0 if the limit is not billed.
 func (b Billing) Keep() time.Duration { return b.Quota.Billing().Keep }
 
-// unit returns the length or the name of the period without its time zone, or "" if the limit is no quota.
-func (b Billing) unit() string {
-	if !b.Quota.IsQuota() {
-		return ""
-	}
-	return strings.Fields(b.Quota.Kind())[1]
-}
+// unit returns the length or the name of a quota's period, without its time zone.
+func (b Billing) unit() string { return strings.Fields(b.Quota.Kind())[1] }
 
 // Conflict returns the first field in which next may lose usage that was counted under b, or "" if there is none:
 // "quota" for another kind or period, "secret", "colocate_with", "keep_usage" or "timezone".
-func (b Billing) Conflict(next Billing) (field string) {
-	switch {
-	case b == next:
-	case b.unit() != next.unit():
-		return "quota"
-	case b.Secret != next.Secret:
-		return "secret"
-	case b.ColocateWith != next.ColocateWith:
-		return "colocate_with"
-	case b.Keep() > next.Keep():
-		return "keep_usage"
-	case b.Quota.Kind() != next.Quota.Kind():
-		return "timezone"
+func (b Billing) Conflict(next Billing) (field string) { return cmp.Or(b.conflicts(next)...) }
+
+func (b Billing) conflicts(next Billing) (fields []string) {
+	if b == next {
+		return nil
 	}
-	return ""
+	if !b.Quota.IsQuota() || !next.Quota.IsQuota() {
+		return []string{"quota"}
+	}
+	add := func(field string, differs bool) {
+		if differs {
+			fields = append(fields, field)
+		}
+	}
+	samePeriod := b.unit() == next.unit()
+	add("quota", !samePeriod)
+	add("secret", b.Secret != next.Secret)
+	add("colocate_with", b.ColocateWith != next.ColocateWith)
+	add("keep_usage", b.Keep() > next.Keep())
+	add("timezone", samePeriod && b.Quota.Kind() != next.Quota.Kind())
+	return fields
 }
 
 // EndsPeriodOf reports whether an edit from before to t at a given time ends the current period of some key, because
@@ -77,34 +78,44 @@ type BilledUsageError struct {
 	// Problem says what the change would do, and what is expected instead.
 	Problem string
 	inFile  bool
+	others  []*BilledUsageError // of the same command or file, which --discard-usage would override too
 }
 
 func (e *BilledUsageError) Error() string {
-	way := "repeat the command with --discard-usage"
+	way := "repeat the command with --discard-usage (in the API, ?discard_usage=true)"
 	switch {
 	case e.inFile && e.Field == "name":
 		way = "run tokenring limits rm " + e.Limit + " --discard-usage"
 	case e.inFile:
 		way = "run tokenring limits apply FILE --discard-usage"
 	}
-	return fmt.Sprintf("limit %q has billed usage: %s. To give that usage up, export it with tokenring usage, and %s", e.Limit, e.Problem, way)
+	var text strings.Builder
+	for _, each := range append([]*BilledUsageError{e}, e.others...) {
+		fmt.Fprintf(&text, "limit %q has billed usage: %s. ", each.Limit, each.Problem)
+	}
+	return text.String() + "To give that usage up, export both periods with tokenring usage, and " + way
 }
 
 // billingConflict returns an error if the definition next would lose usage that was billed under the terms billed.
 func billingConflict(billed *Terms, next *Entry) *BilledUsageError {
-	field := billed.Billing().Conflict(next.Billing())
-	if field == "" {
+	fields := billed.Billing().conflicts(next.Billing())
+	if len(fields) == 0 {
 		return nil
 	}
-	problem := map[string]string{
+	if next.isRemoval() {
+		return &BilledUsageError{Limit: next.Limit, Field: "name",
+			Problem: "without the limit, no report would show it: expected the limit to stay, with its quota and keep_usage"}
+	}
+	problemOf := map[string]string{
 		"quota":         "quota: another kind or period would erase it: expected the period of " + billed.Quota + ", or a new limit with another name",
 		"secret":        fmt.Sprint("secret: a change would separate each key from its usage: expected ", billed.Secret),
 		"colocate_with": "colocate_with: a change would leave it behind: expected colocate_with on the other limit instead",
 		"keep_usage":    "keep_usage: removing or shortening it would discard periods early: expected at least " + billed.Extras.Terms().KeepUsage,
 		"timezone":      "timezone: a change moves its periods, and may end one early: expected " + cmp.Or(billed.Timezone, "UTC"),
-	}[field]
-	if next.Deleted {
-		field, problem = "name", "without the limit, no report would show it: expected the limit to stay, with its quota and keep_usage"
 	}
-	return &BilledUsageError{Limit: next.Limit, Field: field, Problem: problem}
+	var problems []string
+	for _, field := range fields {
+		problems = append(problems, problemOf[field])
+	}
+	return &BilledUsageError{Limit: next.Limit, Field: fields[0], Problem: strings.Join(problems, "; ")}
 }

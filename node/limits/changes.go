@@ -12,6 +12,8 @@ type Change struct {
 	ID
 	Before, After *Entry // Before is nil if the entry is created, and After if it is deleted
 	Dormant       bool   // Before is an override that was inactive: its limit was missing or had another kind
+
+	isGuarded bool // see editWarnings
 }
 
 // Preview is a dry run of Apply. It returns the changes that Apply would make now, sorted by ID, or the error that it
@@ -88,13 +90,13 @@ func (r *Registry) Observed(observe func([]Change)) *Registry {
 
 // changesBy returns the changes that edits made when they turned the set before into the set after. Unlike changesOf,
 // it visits only the edited overrides, since a limit may have a million.
-func changesBy(edits []Entry, before, after *Set) (changes []Change) {
+func changesBy(edits []Entry, before, after *Set, isGuarded bool) (changes []Change) {
 	findBefore := before.viewFinder()
 	findAfter := after.viewFinder()
 	seen := map[ID]bool{}
 	for i := range edits {
 		e := &edits[i]
-		c, l := Change{ID: e.ID}, before.limits[e.Limit]
+		c, l := Change{ID: e.ID, isGuarded: isGuarded}, before.limits[e.Limit]
 		if kind := e.layer(); kind == Ban || kind == Grant {
 			if old := l.layerOf(kind, e.Key); old != nil && old.endsAt > before.Now().UnixNano() {
 				c.Before = &old.entry

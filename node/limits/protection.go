@@ -37,6 +37,8 @@ type usagePolicy struct {
 	assumesUsed bool               // each quota with keep_usage counts as used: see withCurrentUsage
 }
 
+func (p usagePolicy) isGuarded() bool { return p.protects || p.onDiscard != nil }
+
 // Protecting returns a view of the registry whose commands fail with a [BilledUsageError] instead of losing billed
 // usage, even without RegistryConfig.ProtectUsage.
 func (r *Registry) Protecting() *Registry {
@@ -56,7 +58,7 @@ func (r *Registry) Discarding(observe func(limit string)) *Registry {
 // withCurrentUsage runs an edit. If its result depends on whether a quota has usage, that is first looked up in the
 // cluster, which must happen without the lock.
 func (r *Registry) withCurrentUsage(edit func(*Registry) error) error {
-	if r.config.Usage == nil || (!r.usage.protects && r.usage.onDiscard == nil) {
+	if r.config.Usage == nil || !r.usage.isGuarded() {
 		return edit(r)
 	}
 	cautious := *r
@@ -71,6 +73,7 @@ func (r *Registry) withCurrentUsage(edit func(*Registry) error) error {
 
 // checkBilledUsage returns an error if an edit would lose billed usage that has to stay. The caller holds the lock.
 func (r *Registry) checkBilledUsage(proposed []Entry, origin string) error {
+	var all []*BilledUsageError
 	for i := range proposed {
 		e := &proposed[i]
 		if e.Key != "" {
@@ -78,12 +81,32 @@ func (r *Registry) checkBilledUsage(proposed []Entry, origin string) error {
 		}
 		for _, billed := range r.protectedTerms(e.Limit) {
 			if err := billingConflict(&billed, e); err != nil {
-				err.inFile = origin == FromFile
-				return err
+				all = append(all, err)
 			}
 		}
 	}
-	return nil
+	return joinRefusals(all, origin == FromFile)
+}
+
+// joinRefusals returns one error for all refused limits, or nil if there is none.
+func joinRefusals(all []*BilledUsageError, inFile bool) error {
+	if len(all) == 0 {
+		return nil
+	}
+	first := *all[0]
+	first.inFile, first.others = inFile, all[1:]
+	return &first
+}
+
+// refusal returns why the definitions of the limits that includes selects are refused, or nil.
+func (s *Set) refusal(includes func(name string) bool) error {
+	var all []*BilledUsageError
+	for _, name := range s.names {
+		if l := s.limits[name]; l.refused != nil && includes(name) {
+			all = append(all, l.refused.err)
+		}
+	}
+	return joinRefusals(all, true)
 }
 
 // protectedTerms returns the definitions of a limit with which an edit must not conflict. The caller holds the lock.
@@ -140,7 +163,7 @@ func (r *Registry) pins() map[string]Terms {
 	return r.config.Usage.Billed()
 }
 
-// Refusal returns a [BilledUsageError] if this node has refused the limits file that it started with, or the current
+// Refusal returns a [BilledUsageError] if this node has refused its limits file, or the current
 // definition of a limit. Otherwise it returns nil.
 func (r *Registry) Refusal() error {
 	r.mu.Lock()
@@ -148,29 +171,18 @@ func (r *Registry) Refusal() error {
 	if r.fileRefusal != nil {
 		return r.fileRefusal
 	}
-	for _, name := range r.set.names {
-		if l := r.set.limits[name]; l.refused != nil {
-			return l.refused.err
-		}
-	}
-	return nil
+	return r.set.refusal(func(string) bool { return true })
 }
 
 // FallBack replaces the limits file that this node has started with, if that conflicts with billed usage. fetch returns
 // another node's file that passes its argument. Call FallBack after FollowUsage, and before the node starts.
 func (r *Registry) FallBack(fetch func(check func(*Set) error) (*Set, error)) {
-	set := r.Set()
-	check := func(file *Set) error {
-		pinned := file.with(nil, set.pins)
-		for _, name := range set.names {
-			inForce, inFile := set.limits[name], pinned.limits[name]
-			if inForce.entry.Version == 0 && inFile != nil && inFile.refused != nil {
-				return inFile.refused.err
-			}
-		}
-		return nil
-	}
-	refusal := check(set)
+	r.mu.Lock()
+	set, own := r.set, r.file
+	r.mu.Unlock()
+	followsFiles := func(name string) bool { return set.limits[name].entry.Origin != FromCommand }
+	check := func(file *Set) error { return file.with(nil, set.pins).refusal(followsFiles) }
+	refusal := check(own)
 	if refusal == nil {
 		return
 	}

@@ -146,7 +146,7 @@ func (r *Registry) edit(origin, by string, entries func(current *Set) ([]Entry, 
 		return err
 	}
 	if r.observe != nil && len(proposed) > 0 {
-		r.observe(changesBy(proposed, before, after))
+		r.observe(changesBy(proposed, before, after, r.usage.isGuarded()))
 	}
 	if len(proposed) > 0 {
 		r.publishDiscards()
@@ -479,7 +479,7 @@ func (r *Registry) logEditWarnings(name string, was, is *Terms) {
 	}
 	warnings := r.set.redisWarnings(name)
 	if was != nil {
-		warnings = append(warnings, new(is.fields()).EditWarnings(new(was.fields()))...)
+		warnings = append(warnings, editWarnings(was, is, r.usage.isGuarded())...)
 	}
 	logWarnings(r.config.Logger.With("limit", name), warnings)
 }

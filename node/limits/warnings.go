@@ -229,7 +229,7 @@ func (s *Set) WarningsOf(c Change, typed string) (all []Fault) {
 	if c.Key == "" {
 		all = slices.Concat(limit.Warnings(nil), s.colocationWarnings(c.Limit), s.redisWarnings(c.Limit))
 		if c.Before != nil {
-			all = append(all, limit.EditWarnings(new(c.Before.fields()))...)
+			all = append(all, editWarnings(&c.Before.Terms, &l.entry.Terms, c.isGuarded)...)
 		}
 		return all
 	}
@@ -240,6 +240,15 @@ func (s *Set) WarningsOf(c Change, typed string) (all []Fault) {
 		all = append(all, Fault{Field: "key", Message: "stays banned, so the override has no effect until it is unbanned"})
 	}
 	return append(all, new(c.After.fields()).Warnings(&limit)...)
+}
+
+const billedUsageWarning = "any usage that was billed under the former value may be lost: if an invoice needs it, undo this edit at once"
+
+// editWarnings is Spec.EditWarnings for stored terms. isGuarded says that the edit has lost no billed usage, or has done so
+// on purpose, so that there is nothing to undo.
+func editWarnings(was, is *Terms, isGuarded bool) []Fault {
+	all := new(is.fields()).EditWarnings(new(was.fields()))
+	return slices.DeleteFunc(all, func(f Fault) bool { return isGuarded && f.Message == billedUsageWarning })
 }
 
 // EditWarnings warns about what keys lose, such as plans or recorded usage, when a limit changes from the fields before
@@ -259,7 +268,7 @@ func (s *Spec) EditWarnings(before *Spec) (all []Fault) {
 		return all
 	}
 	if field := before.billing().Conflict(s.billing()); before.KeepUsage != nil && (field == "quota" || field == "keep_usage") {
-		all = append(all, Fault{Field: field, Message: "usage that was billed under the former value is not kept: if an invoice needs it, undo this edit at once"})
+		all = append(all, Fault{Field: field, Message: billedUsageWarning})
 	}
 	if s.endsPeriodOf(before, time.Now()) {
 		all = append(all, Fault{Field: "timezone", Message: "is already in the next period, so the current one ends with this edit: keys get their " +

@@ -59,7 +59,7 @@ func periodEnded() Gap {
 }
 
 func notKept() Gap {
-	return Gap{Reason: NotKept, Message: "the previous period is no longer kept, since keep_usage has passed"}
+	return Gap{Reason: NotKept, Message: "the previous period is no longer kept, since keep_usage has passed: use an earlier export"}
 }
 
 func hidden() Gap {

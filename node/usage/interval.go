@@ -96,7 +96,7 @@ var lostAndSilent = explanation{"may be missing, since the node became unreachab
 
 var explanations = map[Reason]explanation{
 	Silent: {"may be missing, since the node became unreachable and may have kept counting checks", mayStillRun},
-	Lost: {"is on the disk of a node that is down, was lost in a failure, or came after the backup that was restored",
+	Lost: {"is on the disk of a node that is down, was lost in a failure, or came after the backup or copy that was restored",
 		"Start the node again with its latest --data. If that is gone, accept the gap."},
 	Evicted: {"was evicted: raise --max-keys or --max-memory",
 		"Raise --max-keys or --max-memory, and accept the gap."},

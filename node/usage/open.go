@@ -90,6 +90,9 @@ func (l *Lister) openGaps(ctx context.Context, await, onlyBilled bool) []OpenGap
 	if l.config.Edits != nil {
 		for _, g := range l.config.Edits.AtRisk() {
 			g.Interval = window{}.clip(g.Interval)
+			if inReports := open[g.ID]; inReports != nil {
+				g.From = min(g.From, inReports.From)
+			}
 			open[g.ID] = &g
 		}
 	}

@@ -260,6 +260,7 @@ func (l *Lister) open(set *limits.Set, f Filter, q Query) (cursor, []Gap, error)
 	w, kept := windowOf(quotas, f.UsageQuery, l.config.Now())
 	c := cursor{Window: w, ColocateWith: set.ColocateWith(f.Name)}
 	if !kept {
+		c.Window.Ended = 0 // no gap is listed for the discarded period, since accepting it would not help
 		return c, []Gap{notKept()}, nil
 	}
 	return c, nil, nil

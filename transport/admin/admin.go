@@ -103,7 +103,7 @@ type Config struct {
 func Handler(c Config) http.Handler {
 	mux := http.NewServeMux()
 	register(mux, c)
-	return authorize(c.Tokens, mux)
+	return authorize(c.Tokens, c.Billing != nil && c.Billing.Protects(), mux)
 }
 
 // A router is the part of http.ServeMux that registers routes.

@@ -64,11 +64,15 @@ func isNetwork(key string) bool {
 // authorize passes on requests that come from this machine, or whose token has the needed permission. It rejects two
 // kinds of requests that only seem to come from a local operator: those from foreign web pages in a local browser, and
 // those that a service mesh's local proxy forwards from other machines.
-func authorize(tokens *identity.Tokens, mux *http.ServeMux) http.Handler {
+func authorize(tokens *identity.Tokens, protectsUsage bool, mux *http.ServeMux) http.Handler {
 	crossOrigin := http.NewCrossOriginProtection()
 	next := limitBodies(mux, withJSONErrors(mux))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		denied := checkAccess(tokens, r, permissionFor(mux, r))
+		needed := permissionFor(mux, r)
+		if protectsUsage && r.URL.Query().Get("discard_usage") == "true" {
+			needed = identity.MayAdmin
+		}
+		denied := checkAccess(tokens, r, needed)
 		if denied == nil && crossOrigin.Check(r) != nil {
 			denied = forbidden("cross-origin requests from a browser cannot make changes: send the request with the CLI or curl")
 		}
@@ -123,7 +127,7 @@ func checkRestrictedToken(tokens *identity.Tokens, authorization string) *denial
 	switch {
 	case tokens.Allow(authorization, identity.MaySupport):
 		return forbidden("this token may only read, and ban, grant, unlock or reset a key that it names: " +
-			"networks, all=true and all other changes require the admin permission")
+			"networks, all=true, --discard-usage and all other changes require the admin permission")
 	case tokens.Allow(authorization, identity.MayRead):
 		return forbidden("this token is read-only: changes, dry runs, profiles and the keyring require the admin permission, " +
 			"or support to change a key")

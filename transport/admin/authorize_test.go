@@ -181,7 +181,7 @@ tokens:
 	for _, route := range routes {
 		mux.HandleFunc(route, func(http.ResponseWriter, *http.Request) {})
 	}
-	h := authorize(tokens, mux)
+	h := authorize(tokens, false, mux)
 	for _, route := range routes {
 		readable, listed := want[route]
 		if !listed {

@@ -18,6 +18,7 @@ import (
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/ring"
+	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/internal/checkup"
 )
 
@@ -134,5 +135,22 @@ func TestNodesThatDifferInProtection(t *testing.T) {
 	result := check{name: checkProtection}.evaluate(a, nil)
 	if result.Status != statusFailed || !strings.Contains(fmt.Sprint(result), "set on a, but not on b") {
 		t.Errorf("%+v", result)
+	}
+}
+
+func TestOnlyAnAdminOverridesProtection(t *testing.T) {
+	tokens, err := identity.ParseTokens([]byte("tokens: [{name: helpdesk, token: helps-the-customers, may: [support]}]"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	mux := http.NewServeMux()
+	mux.HandleFunc("DELETE /v1/keys/{limit}", func(http.ResponseWriter, *http.Request) {})
+	for protects, status := range map[bool]int{true: http.StatusForbidden, false: http.StatusOK} {
+		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodDelete, here+"/v1/keys/api?key=k&discard_usage=true", nil)
+		r.Header.Set("Authorization", "Bearer helps-the-customers")
+		authorize(tokens, protects, mux).ServeHTTP(w, r)
+		if w.Code != status {
+			t.Errorf("with protection %t: %d %s, expected %d", protects, w.Code, w.Body, status)
+		}
 	}
 }

@@ -40,14 +40,15 @@ type Book struct {
 	// pins is replaced when it changes, and applied is the last value that the registry is known to have.
 	pins, applied atomic.Pointer[map[string]limits.Terms]
 
-	mu          sync.Mutex // guards the fields below, and those of all watches that are not atomic
-	histories   map[string]*History
-	changed     map[string]bool // the names that the next call of Changes returns
-	restored    map[string]bool // the quotas that have buckets on disk
-	mayBeBilled map[string]bool // the limits whose histories are saved and sent even if they have no quota
-	joined      bool            // this node has had the edits of its cluster
-	isAlone     bool            // see Hooks.Alone; as of the last check
-	isUrgent    bool            // a change should not wait for the next periodic write
+	mu           sync.Mutex // guards the fields below, and those of all watches that are not atomic
+	histories    map[string]*History
+	changed      map[string]bool // the names that the next call of Changes returns
+	restored     map[string]bool // the quotas that have buckets on disk
+	mayBeBilled  map[string]bool // the limits whose histories are saved and sent even if they have no quota
+	joined       bool            // this node has had the edits of its cluster
+	assumesUsage bool            // see AssumeUsage
+	isAlone      bool            // see Hooks.Alone; as of the last check
+	isUrgent     bool            // a change should not wait for the next periodic write
 }
 
 // inForce has a watch for each limit of a set. It is immutable.

@@ -127,6 +127,7 @@ func TestGapsOfEdits(t *testing.T) {
 		"harmless edits":                {[]string{billed, "check", "quota: 5/month, keep_usage: 40d, anchor_day: 3", "check"}, false, false},
 		"a time zone in the same month": {[]string{billed, "check", billed + ", timezone: Asia/Tokyo", "check"}, false, false},
 		"a time zone in the next month": {[]string{billed, "743h", "check", billed + ", timezone: Asia/Tokyo"}, true, false},
+		"a month that has ended late":   {[]string{billed, "check", billed + ", timezone: America/Lima", "745h", "check", billed}, true, true},
 		"a typo":                        {[]string{billed, "check", typo}, true, true},
 		"deleted":                       {[]string{billed, "check", ""}, true, true},
 		"secret":                        {[]string{billed, "check", billed + ", secret: true"}, true, true},
@@ -268,6 +269,35 @@ func TestSteadyChecksAreRarelySent(t *testing.T) {
 		}
 		if sent != 10 {
 			t.Errorf("%d changes in ten minutes, expected one per minute", sent)
+		}
+	})
+}
+
+// --discard-usage overrides the whole refusal, so that has to show all that would be lost.
+func TestRefusalNamesEachLimitAndField(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := start(t, billed+"}\n- {name: default, "+billed, true)
+		n.Checked(n.set, "default", true)
+		err := n.run("check").registry.TryReload(fileWith(t, plain+", secret: true"))
+		for _, part := range []string{"secret: ", "keep_usage: ", `"default" has billed usage: without the limit`} {
+			if err == nil || !strings.Contains(err.Error(), part) {
+				t.Errorf("%v lacks %q", err, part)
+			}
+		}
+	})
+}
+
+func TestJoiningNodeRefusesAFileThatAnEditOverrides(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const repriced = "quota: 200/month, keep_usage: 32d"
+		n, joiner := start(t, billed, true).run("check", repriced), start(t, plain, true)
+		joiner.receiveEdits(n)
+		joiner.receiveBook(n)
+		joiner.registry.FallBack(func(check func(*limits.Set) error) (*limits.Set, error) {
+			return fileWith(t, repriced), check(fileWith(t, repriced))
+		})
+		if joiner.registry.Refusal() == nil || joiner.registry.FileDigest() != n.registry.FileDigest() {
+			t.Error("the node has kept a file without keep_usage")
 		}
 	})
 }

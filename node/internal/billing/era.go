@@ -196,7 +196,7 @@ func (h *History) damage(e *era, w *watch) (from, to int64) {
 		return 0, 0
 	case hasOtherKeys, field == "quota" && e.billing.Keep() > 0:
 		return 0, e.Last
-	case cameBetween && (field == "quota" || e.Terms.EndsPeriodOf(&w.terms, time.Unix(0, e.Adopted))):
+	case cameBetween && (field == "quota" || e.hasShiftedPeriodOf(w)):
 		return 0, e.Last
 	case !isBilled:
 		return 0, 0
@@ -206,6 +206,11 @@ func (h *History) damage(e *era, w *watch) (from, to int64) {
 		}
 	}
 	return e.First, e.Uncounted
+}
+
+// hasShiftedPeriodOf reports whether the change to the time zone of the era, or back from it, has ended a period.
+func (e *era) hasShiftedPeriodOf(w *watch) bool {
+	return e.Terms.EndsPeriodOf(&w.terms, time.Unix(0, e.Adopted)) || w.terms.EndsPeriodOf(&e.Terms, time.Unix(0, e.Last))
 }
 
 // continuesIn reports whether the terms in force are those of a billed era, apart from the length of keep_usage.

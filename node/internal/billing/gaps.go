@@ -122,7 +122,8 @@ func (h *History) explain(e *era, w *watch, field string, now int64) usage.OpenG
 		Remedy:   "If that is a mistake, restore the limit now: each check and the end of the period can erase usage. Otherwise accept the gap.",
 	}
 	if own := h.find(w.billing); own != nil && own.isBilled(now) && own.First < e.First {
-		g.Remedy = "The limit is back at its earlier terms. Make sure that all nodes have them, and accept the gap."
+		g.Message = "usage may have been erased by checks under other terms: " + e.Terms.String() + ", keep_usage " + e.Terms.Extras.Terms().KeepUsage
+		g.Remedy = "Make sure that all nodes have the intended limit, and accept the gap."
 	}
 	return g
 }

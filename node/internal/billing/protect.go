@@ -156,8 +156,12 @@ func (b *Book) unrecorded(again bool) (all []*watch) {
 	return all
 }
 
-// AnyBilled is an argument of Restored for buckets that are not listed by name. It stands for each quota with keep_usage.
-const AnyBilled = ""
+// AssumeUsage makes Resume count each billed quota as used, for buckets in a Redis that has no book or cannot be read.
+func (b *Book) AssumeUsage() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.assumesUsage = true
+}
 
 // Restored says that buckets of a quota are left from the last run. Call it before Resume.
 func (b *Book) Restored(name string) {
@@ -177,12 +181,15 @@ func (b *Book) Resume(lastRun *limits.Set) {
 			continue
 		}
 		billing := e.Billing()
-		mayHaveBuckets := b.restored[name] || (b.restored[AnyBilled] && billing.Keep() > 0)
+		mayHaveBuckets := b.restored[name] || (b.assumesUsage && billing.Keep() > 0)
 		if !mayHaveBuckets {
 			continue
 		}
-		const longAgo = 1 // 0 is no date
-		b.add(name, &era{billing: billing, Terms: e.Terms, First: longAgo, Last: now, Until: readableUntil(&e.Terms, billing, now)}, now)
+		first := now // an assumption must not outrank the eras that are on record elsewhere
+		if b.restored[name] {
+			first = 1 // the earliest date
+		}
+		b.add(name, &era{billing: billing, Terms: e.Terms, First: first, Last: now, Until: readableUntil(&e.Terms, billing, now)}, now)
 	}
 	clear(b.restored)
 }

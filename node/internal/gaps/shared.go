@@ -289,7 +289,7 @@ func (s *Shared) WasRead(wasLost bool) {
 	if s.register.facts.Began != 0 {
 		return
 	}
-	s.register.book.Restored(billing.AnyBilled) // at most an earlier release has written the record, without a book
+	s.register.book.AssumeUsage() // at most an earlier release has written the record, without a book
 	s.register.begin(s.CountedSince())
 	for _, x := range s.runs {
 		if x.Boot != s.self.Boot {

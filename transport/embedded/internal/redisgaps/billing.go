@@ -10,7 +10,11 @@ import (
 )
 
 // Read fetches the record from Redis. If that fails, the sync loop tries again.
-func (t *Tracker) Read(ctx context.Context) { _, _ = t.syncWithRedis(ctx) }
+func (t *Tracker) Read(ctx context.Context) {
+	if wasRead, _ := t.syncWithRedis(ctx); !wasRead {
+		t.Book.AssumeUsage()
+	}
+}
 
 // Poll brings the record of billing up to date with the limits.
 func (t *Tracker) Poll() {
