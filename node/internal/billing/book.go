@@ -106,7 +106,7 @@ func (b *Book) Checked(set *limits.Set, name string, counted bool) {
 	}
 	w := b.current.Load().watches[name]
 	if w == nil || w.terms != e.Terms { // an edit has overtaken the check
-		w = &watch{name: name, terms: e.Terms, billing: e.Billing()}
+		w = &watch{name: e.Limit, terms: e.Terms, billing: e.Billing()}
 	}
 	b.record(w, counted, now)
 	w.flag(counted).Store(true)

@@ -301,3 +301,14 @@ func TestJoiningNodeRefusesAFileThatAnEditOverrides(t *testing.T) {
 		}
 	})
 }
+
+func TestDeletedQuotaIsForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, other := start(t, billed, false).run("check", ""), start(t, "", false)
+		other.receiveBook(n)
+		n.run("1600h").receiveBook(other)
+		if kept, forgotten := len(other.Export(nil)), len(n.Export(nil)); kept != 1 || forgotten != 0 {
+			t.Errorf("%d histories before a poll and %d after it, expected 1 and 0", kept, forgotten)
+		}
+	})
+}

@@ -135,12 +135,15 @@ func (b *Book) Merge(all Histories) {
 	defer b.mu.Unlock()
 	now := b.now().UnixNano()
 	for name, h := range all {
+		h.Eras = slices.DeleteFunc(slices.Clone(h.Eras), func(e *era) bool { return e == nil })
+		current := b.current.Load()
+		isDeleted := current.set != nil && current.watches[name] == nil
+		if isDeleted && b.histories[name] == nil && h.isObsolete(now) { // or the nodes would remind each other of it for ever
+			continue
+		}
 		b.mayBeBilled[name] = true
 		b.create(name, h.Created)
 		for _, in := range h.Eras {
-			if in == nil {
-				continue
-			}
 			e := *in
 			e.billing = e.Terms.Billing()
 			isUnknown := e.Terms.Quota != "" && !e.billing.Quota.IsQuota() // such as a time zone that this host lacks

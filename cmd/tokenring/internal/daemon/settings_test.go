@@ -77,7 +77,7 @@ func TestEverySettingFromEverySource(t *testing.T) {
 	want := Settings{
 		Config: embedded.Config{
 			ID: "node-1", Cluster: "eu.west", Gossip: "10.0.0.1:0", Advertise: "node-1.example.org",
-			Join: []string{"a:7946", "[2001:db8::1]:7946", "10.0.0.2:1"}, UnreadyAlone: true, Zone: "eu-west-1a",
+			Join: []string{"a:7946", "[2001:db8::1]:7946", "10.0.0.2:1"}, UnreadyAlone: true, ProtectUsage: true, Zone: "eu-west-1a",
 			ClientIPHeader: "CF-Connecting-IP", ProxyProtocol: true, KeepAlive: time.Minute, RESPAdvertise: "limits:6379", RESPPlacement: "hash",
 			Limits: limits.Default(limits.Local), Backend: "redis", RedisURL: "redis://a,redis://b:1/2", OnFailure: limits.Local,
 			ForwardTimeout: time.Minute, Snapshot: time.Second, MaxKeys: 1<<31 - 1, MaxMemory: 64 << 20, MaxConns: 1, MaxSleepers: 7, IdleTTL: 1,
