@@ -124,7 +124,7 @@ func TestRedisKnowsWhatIsBilled(t *testing.T) {
 	}
 }
 
-func TestDiskStandsInForRedisAtStartup(t *testing.T) {
+func TestRestartsWhileRedisIsDown(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
 	redis, file := redistest.Start(t), newOwnFile(t, rightFile)
@@ -139,6 +139,17 @@ func TestDiskStandsInForRedisAtStartup(t *testing.T) {
 	c.WaitReady()
 	if shown := n.Operate("GET", "/v1/limits", ""); !strings.Contains(shown, "77/876000h") {
 		t.Errorf("the limits are %s", shown)
+	}
+
+	if a, err := n.Check(inTime(t), harness.Check{Limit: "api", Key: "owed"}); err != nil || !a.Allowed {
+		t.Fatalf("the failure policy has not allowed the check: %+v, %v", a, err)
+	}
+	wantFailedExit(t, n, "are dropped")
+	redis.Restart()
+	n.Restart()
+	c.WaitReady()
+	if page := exportUsage(t, n, "api"); page.Complete || !hasInterval(page, "lost") {
+		t.Errorf("the report lacks a check, and has the gaps %+v", page.Gaps)
 	}
 }
 

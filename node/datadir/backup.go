@@ -137,7 +137,7 @@ func (b *backup) open(name string) (*file, error) {
 }
 
 // nodeLogs are the logs that nodes write. Only its name tells one that has lost its head from another file.
-var nodeLogs = []string{"edits", "envoy", "events", "limits", "members"}
+var nodeLogs = []string{"edits", "envoy", "events", "gaps", "limits", "members"}
 
 // openLog adds a log to the backup. It leaves out a file that no node has written, such as an earlier archive.
 func (b *backup) openLog(name string) error {

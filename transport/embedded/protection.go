@@ -31,7 +31,7 @@ func (n *Node) connectBilling() {
 func (n *Node) restore() error {
 	c := &n.config
 	if n.disk != nil {
-		if err := n.disk.Restore(); err != nil {
+		if err := n.restoreUsage(); err != nil {
 			return dataError(err)
 		}
 	}
@@ -50,6 +50,19 @@ func (n *Node) restore() error {
 	n.limits.FollowUsage()
 	n.limits.FallBack(n.fetchFile)
 	return nil
+}
+
+// restoreUsage loads the buckets and the record of gaps from the data directory.
+func (n *Node) restoreUsage() error {
+	redis, inRedis := n.backend.(*redisBackend)
+	if err := n.disk.Restore(); err != nil || !inRedis {
+		return err
+	}
+	unwritten, err := n.config.Data.Log("gaps")
+	if err != nil {
+		return err
+	}
+	return redis.gaps.Restore(unwritten, n.disk.ReportWriteError)
 }
 
 // fetchBilling learns which limits have billed usage. It returns the cluster's edits of those limits, which may replace

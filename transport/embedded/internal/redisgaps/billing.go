@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/redisstore"
 )
 
@@ -36,14 +35,18 @@ func (t *Tracker) MayLoseUsage(name string) bool { return !t.wasRead.Load() || t
 
 // AfterFirstRead returns a store that reads the record before it changes any bucket. If Redis was down when this node started,
 // its limits have yet to be compared with the billed usage.
-func (t *Tracker) AfterFirstRead(store *redisstore.Store) node.Store { return protectedStore{store, t} }
+func (t *Tracker) AfterFirstRead(store *redisstore.Store) ProtectedStore {
+	return ProtectedStore{store, t}
+}
 
-type protectedStore struct {
+// A ProtectedStore is the result of AfterFirstRead.
+type ProtectedStore struct {
 	*redisstore.Store
 	tracker *Tracker
 }
 
-func (s protectedStore) Take(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
+// Take implements node.Store.
+func (s ProtectedStore) Take(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome) {
 	t := s.tracker
 	if !t.wasRead.Load() {
 		if wasRead, err := t.syncWithRedis(ctx); !wasRead {

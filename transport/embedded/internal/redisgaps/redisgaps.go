@@ -66,6 +66,11 @@ type Tracker struct {
 	cancel  context.CancelFunc // stops the sync loop; nil before Start
 	running sync.WaitGroup
 
+	// Only the sync loop uses these, and Stop after it.
+	disk        Disk // nil without a data directory
+	onDiskError func(error)
+	isOnDisk    bool
+
 	mu            sync.Mutex // guards the fields below
 	register      *replication.SharedGaps
 	stored        []byte    // the encoded record of possibly missing usage in Redis, as of the last complete sync
@@ -115,7 +120,8 @@ func (t *Tracker) Stop(ctx context.Context) {
 	active, _ := t.updateStatus(true)
 	if active {
 		t.syncWithMembers(ctx)
-		_, _ = t.syncWithRedis(ctx) // if this write fails, the other members write this node's final status to Redis later
+		_, err := t.syncWithRedis(ctx) // if this write fails, the other members write this node's final status to Redis later
+		t.syncWithDisk(err)
 	}
 }
 
@@ -210,6 +216,7 @@ func (t *Tracker) syncLoop(ctx context.Context) {
 				t.syncWithMembers(ctx)
 			}
 			_, err := t.syncWithRedis(ctx)
+			t.syncWithDisk(err)
 			redisFailing = err != nil
 			if !everWritten && ctx.Err() == nil {
 				t.recordFirstWrite(redisFailing)
