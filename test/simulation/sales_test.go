@@ -155,7 +155,8 @@ func readSales(p *process, previous bool) (r salesReport, err error) {
 		}
 		r.gaps = append(r.gaps, page.Intervals...)
 		r.complete = len(page.Gaps) == 0
-		if q.Cursor = page.Next; q.Cursor == "" {
+		q.Cursor = page.Next
+		if q.Cursor == "" {
 			return r, err
 		}
 	}
