@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/internal/clocks"
 	"github.com/tokenring/tokenring/node/internal/debts"
 	"github.com/tokenring/tokenring/node/internal/fallback"
 	"github.com/tokenring/tokenring/node/ownership"
@@ -153,10 +154,20 @@ func (n *Node) serveCancellations(takes []bucket.Take, outs []bucket.Outcome) {
 			continue
 		}
 		sent := n.now().Add(-t.Age)
-		if period := periodOf(t, sent.Add(-n.config.Budget)); period == periodOf(t, sent.Add(n.config.Budget)) {
+		if period := periodOf(t, sent.Add(-n.config.Budget)); period == periodOf(t, n.latestQuotaTime(sent.Add(n.config.Budget))) {
 			outs[i].Allowed, outs[i].Period = true, period
 		}
 	}
+}
+
+// latestQuotaTime returns the latest time by which quotas may have counted when this node's clock showed at. A period
+// begins here as soon as it has begun on a node whose clock is ahead: see [bucket.Clock.Latest].
+func (n *Node) latestQuotaTime(at time.Time) time.Time {
+	if n.config.Clock == nil {
+		return at
+	}
+	ahead := time.Unix(0, n.config.Clock.Latest()).Sub(at)
+	return at.Add(min(max(ahead, 0), clocks.Tolerance))
 }
 
 // now returns the time by which buckets count their periods.

@@ -60,6 +60,8 @@ var namedCases = []struct {
 		"a report was complete although a node that had stalled still had usage that its successors lacked"},
 	{"StashOfALeavingNode", 1743, (*cluster).runSeed,
 		"a node below the minimum sent a stash back to a leaving node, which kept that node from ending"},
+	{"CancelledTakeInAnEarlyPeriod", 1169, (*cluster).runSeed,
+		"a cancelled take was refunded in the previous period, although the clock of a peer had begun the next"},
 	{"LoneNodeWithoutTheQuota", 32, (*cluster).runMistakes,
 		"a node that had reached no seed forgot in a restart that it had allowed checks of a billed quota"},
 	{"DiscardAfterATimeWithoutKeepUsage", 65, (*cluster).runMistakes,
