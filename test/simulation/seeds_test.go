@@ -62,6 +62,8 @@ var namedCases = []struct {
 		"a node below the minimum sent a stash back to a leaving node, which kept that node from ending"},
 	{"CancelledTakeInAnEarlyPeriod", 1169, (*cluster).runSeed,
 		"a cancelled take was refunded in the previous period, although the clock of a peer had begun the next"},
+	{"DroppedDoubtAfterADamagedDisk", 984, (*cluster).runSeed,
+		"a node with a damaged disk listed a dropped operation as a crash, which leaves reports complete"},
 	{"LoneNodeWithoutTheQuota", 32, (*cluster).runMistakes,
 		"a node that had reached no seed forgot in a restart that it had allowed checks of a billed quota"},
 	{"DiscardAfterATimeWithoutKeepUsage", 65, (*cluster).runMistakes,

@@ -43,7 +43,7 @@ func (r *Register) Abandon(o bucket.Omission) {
 func (r *Register) abandon(a abandoned) {
 	if r.runs[a.Receiver] == nil { // so its end is not on record
 		reason := usage.Lost
-		if r.hasUnrecordedPast { // the receiver may have run a release without a register
+		if r.metOlderRelease { // the receiver may have run a release without a register
 			reason = usage.Crash
 		}
 		from, to := a.span()

@@ -150,8 +150,14 @@ func (r *Register) create(name string, date int64) {
 	}
 }
 
-// Inherit records that this node may get usage from a time of which it has no record, so its quotas may be of any age.
+// Inherit records that this node may get usage from a release without a register.
 func (r *Register) Inherit() {
+	r.metOlderRelease = true
+	r.markUnrecordedPast()
+}
+
+// markUnrecordedPast records that this node may get usage from a time of which it has no record, so its quotas may be of any age.
+func (r *Register) markUnrecordedPast() {
 	r.hasUnrecordedPast = true
 	for name := range r.facts.Discarded {
 		r.create(name, minDate)

@@ -74,7 +74,8 @@ type Register struct {
 	historyChanged map[string]Version // the same for each limit
 
 	compactedAt       int64           // date of this node's last compaction
-	hasUnrecordedPast bool            // see Inherit
+	hasUnrecordedPast bool            // see markUnrecordedPast
+	metOlderRelease   bool            // see Inherit
 	rewound           map[string]bool // quotas whose Discarded date lay in the future: see redate
 	countedAt         int64           // the last date at which this node had usage: see Leap
 	lastOnDisk        uint64          // boot of the run that has written the data directory last, or 0
@@ -234,7 +235,7 @@ func (r *Register) Restore(d Disk) {
 		x.mergeRecovery(recovery{SavedAt: last.Seen, SavedUptime: last.Uptime, SavedOwed: last.Owed, SavedOverdue: last.owesLongerThan(savedDebtAge)})
 	}
 	if r.self.Damaged {
-		r.Inherit()
+		r.markUnrecordedPast()
 	}
 }
 
