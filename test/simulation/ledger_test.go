@@ -150,11 +150,12 @@ func (e *entry) in(st bucket.State) bool {
 	return held && e.lasts(left)
 }
 
-// withoutStrayRefunds adds back the refunds of earlier withdrawals whose take a fault has destroyed. Such a refund has the
-// digit -1, which shows as 3 and borrows from the digits of later operations.
+// withoutStrayRefunds adds back the refunds of earlier withdrawals and cancellations whose take a copy lacks. Such a refund has
+// the digit -1, which shows as 3 and borrows from the digits of later operations.
 func (e *entry) withoutStrayRefunds(used int64) int64 {
 	for _, earlier := range e.entries[:e.position] {
-		if earlier.known == withdrawn && earlier.unsettled && earlier.times(used) == 3 {
+		mayBeCancelled := earlier.known == unknown && earlier.op == bucket.OpTake
+		if (mayBeCancelled || earlier.known == withdrawn && earlier.unsettled) && earlier.times(used) == 3 {
 			used += earlier.cost()
 		}
 	}

@@ -64,6 +64,8 @@ var namedCases = []struct {
 		"a cancelled take was refunded in the previous period, although the clock of a peer had begun the next"},
 	{"DroppedDoubtAfterADamagedDisk", 984, (*cluster).runSeed,
 		"a node with a damaged disk listed a dropped operation as a crash, which leaves reports complete"},
+	{"CancellationWithoutItsTake", 1377, (*cluster).runSeed,
+		"the refund of a cancelled take that another owner had counted hid the digit of a later operation from the ledger"},
 	{"LoneNodeWithoutTheQuota", 32, (*cluster).runMistakes,
 		"a node that had reached no seed forgot in a restart that it had allowed checks of a billed quota"},
 	{"DiscardAfterATimeWithoutKeepUsage", 65, (*cluster).runMistakes,
