@@ -168,10 +168,21 @@ func (c *cluster) auditAlarms(gaps []usage.Interval) {
 		case g.Reason == usage.Crash:
 		case g.Reason == usage.Isolated && len(gaps) > 1: // it only accompanies the gaps of missing nodes
 		case g.Node == "" && slices.ContainsFunc(c.ledger.accounts, (*account).hasDoubts):
+		case g.Reason == usage.Lost && c.beganDamaged(g.Node):
 		case !slices.ContainsFunc(c.processes, isCause):
 			c.t.Errorf("no fault explains the gap %q", c.describeGaps([]usage.Interval{g}))
 		}
 	}
+}
+
+// beganDamaged reports whether a fault has hit the disk of a node before its first start.
+func (c *cluster) beganDamaged(id string) bool {
+	for _, p := range c.processes {
+		if p.id == id {
+			return !p.wiped.IsZero() && !p.wiped.After(p.started)
+		}
+	}
+	return false
 }
 
 // hasDoubts reports whether a billed operation was answered without its owner.
