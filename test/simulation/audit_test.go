@@ -28,7 +28,7 @@ func (c *cluster) audit() {
 			case e.excused || a.emptied:
 				sum.excused.Add(least)
 				least = 0
-			case e.known == owed && got == 0:
+			case e.known == owed && got == 0 && !c.attempts.refunded(e):
 				c.logf("owed %v %v through %s at %v does not count", e.op, e, e.origin.id, e.at.Sub(c.begin))
 				dropped, least = dropped+1, 0
 			case (e.op == bucket.OpRefund || e.op == bucket.OpRelease) && got < least && (evicted[a] || len(evicted) < c.droppedTombstones()):

@@ -68,6 +68,8 @@ var namedCases = []struct {
 		"the refund of a cancelled take that another owner had counted hid the digit of a later operation from the ledger"},
 	{"DamageBeforeTheFirstStart", 1545, (*cluster).runSeed,
 		"the audit knew no cause for the gap of a new node that had found a truncated snapshot"},
+	{"OwedRefundLostWithItsTombstone", 730, (*cluster).runSeed,
+		"the audit took an owed refund for undelivered, although it was lost with a dropped tombstone"},
 	{"LoneNodeWithoutTheQuota", 32, (*cluster).runMistakes,
 		"a node that had reached no seed forgot in a restart that it had allowed checks of a billed quota"},
 	{"DiscardAfterATimeWithoutKeepUsage", 65, (*cluster).runMistakes,
