@@ -3,8 +3,10 @@ package replication
 import (
 	"errors"
 	"iter"
+	"math"
 	"time"
 
+	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/datadir"
 )
 
@@ -26,6 +28,13 @@ func (k *Keeper) Await(h datadir.Head) { k.persister.restoreHead(h) }
 // Kept returns the members and the partitions that a snapshot of this node would have, without writing them. The
 // iterator reuses its memory, so each partition is valid only until the next one is read.
 func (k *Keeper) Kept() (datadir.Head, iter.Seq[*datadir.Partition]) { return k.persister.snapshot() }
+
+// Stashed returns the buckets of a partition that this node has set aside for merging. Kept leaves them out while this
+// node owns the partition.
+func (k *Keeper) Stashed(partition int) []bucket.State {
+	states, _ := k.stash.Export(partition, -1, math.MaxInt, nil)
+	return states
+}
 
 // SaveSnapshot writes all buckets to Config.Disk. Set final once this node has decided its last check: the snapshot then
 // records a graceful stop, and later calls of SaveChanges do nothing.

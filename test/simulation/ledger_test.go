@@ -214,20 +214,34 @@ func (c *cluster) copiesAt(machines ...*machine) map[string][]bucket.State {
 	return all
 }
 
+// withStashes adds the stashes of running nodes to copies, which lack the stash of an owner. That can have
+// the last copy of an operation, until the owner notices that its predecessor has failed.
+func (c *cluster) withStashes(copies map[string][]bucket.State, machines ...*machine) map[string][]bucket.State {
+	for _, m := range machines {
+		for i := 0; m.process != nil && i < partitions; i++ {
+			for _, st := range m.process.keeper.Stashed(i) {
+				id := label(st.Name, st.Key)
+				copies[id] = append(copies[id], withPrevious(c.ledger.withPrepaid(st)))
+			}
+		}
+	}
+	return copies
+}
+
 // destroy runs a fault that destroys state, and excuses the operations of which it took the last copy. It returns those
 // of them that a node had confirmed.
 func (c *cluster) destroy(fault func()) (lost []*entry) {
 	before, running := map[string][]bucket.State{}, c.running()
 	held := map[*machine]map[string][]bucket.State{}
 	for _, m := range c.machines {
-		held[m] = c.copiesAt(m)
+		held[m] = c.withStashes(c.copiesAt(m), m)
 		for key, states := range held[m] {
 			before[key] = append(before[key], states...)
 		}
 	}
 	c.enterTimed()
 	fault()
-	after := c.copies()
+	after := c.withStashes(c.copies(), c.machines...)
 	ended := slices.DeleteFunc(slices.Clone(running), func(p *process) bool { return p.machine.process == p })
 	c.excuseFacts(before, after, ended)
 	c.noteEnds(ended)

@@ -70,6 +70,8 @@ var namedCases = []struct {
 		"the audit knew no cause for the gap of a new node that had found a truncated snapshot"},
 	{"OwedRefundLostWithItsTombstone", 730, (*cluster).runSeed,
 		"the audit took an owed refund for undelivered, although it was lost with a dropped tombstone"},
+	{"LastCopyInTheStashOfAnOwner", 1392, (*cluster).runSeed,
+		"the ledger missed that a power loss had destroyed the last copy of a lease, which was in the stash of its owner"},
 	{"LoneNodeWithoutTheQuota", 32, (*cluster).runMistakes,
 		"a node that had reached no seed forgot in a restart that it had allowed checks of a billed quota"},
 	{"DiscardAfterATimeWithoutKeepUsage", 65, (*cluster).runMistakes,
