@@ -72,6 +72,8 @@ var namedCases = []struct {
 		"the audit took an owed refund for undelivered, although it was lost with a dropped tombstone"},
 	{"LastCopyInTheStashOfAnOwner", 1392, (*cluster).runSeed,
 		"the ledger missed that a power loss had destroyed the last copy of a lease, which was in the stash of its owner"},
+	{"ResetOfAProbe", 899, (*cluster).runSeed,
+		"live nodes took each other for gone, since the network had reset the connections of their probes"},
 	{"LoneNodeWithoutTheQuota", 32, (*cluster).runMistakes,
 		"a node that had reached no seed forgot in a restart that it had allowed checks of a billed quota"},
 	{"DiscardAfterATimeWithoutKeepUsage", 65, (*cluster).runMistakes,

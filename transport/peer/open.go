@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"slices"
 	"syscall"
 	"time"
 
@@ -147,14 +146,22 @@ func (p *Pool) Probe(ctx context.Context, m members.Member) (members.Resident, m
 	return r, v
 }
 
-// probe returns Gone if the port refuses connections, if another boot answers, or if the connection is closed
+// probe returns Gone if the port refuses connections, if another boot answers, or if two connections are closed
 // at once without an answer. A node with too many silent connections also closes them without an answer, but
 // not before shortHelloTimeout.
 func (p *Pool) probe(ctx context.Context, addr string, boot uint64, s Speech) (members.Resident, members.Verdict) {
 	ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
 	defer cancel()
 	begin := time.Now()
+	isClosedAtOnce := func(err error) bool {
+		isClosed := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+		return isClosed && time.Since(begin) < shortHelloTimeout
+	}
 	answer, err := p.meet(ctx, boot, addr, s)
+	if isClosedAtOnce(err) { // the network may have reset this connection too
+		begin = time.Now()
+		answer, err = p.meet(ctx, boot, addr, s)
+	}
 	switch {
 	case err == nil && answer.Boot == boot:
 		return residentFromWire(answer), members.Alive
@@ -164,12 +171,7 @@ func (p *Pool) probe(ctx context.Context, addr string, boot uint64, s Speech) (m
 		return members.Resident{}, members.Stranger
 	case ctx.Err() != nil:
 		return members.Resident{}, members.Unknown
-	}
-	gone := []error{syscall.ECONNREFUSED}
-	if time.Since(begin) < shortHelloTimeout {
-		gone = append(gone, io.EOF, syscall.ECONNRESET, syscall.EPIPE)
-	}
-	if slices.ContainsFunc(gone, func(g error) bool { return errors.Is(err, g) }) {
+	case errors.Is(err, syscall.ECONNREFUSED), isClosedAtOnce(err):
 		return members.Resident{}, members.Gone
 	}
 	return members.Resident{}, members.Unknown
