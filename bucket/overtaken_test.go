@@ -17,7 +17,7 @@ func (o owner) stashed(cost int64, age time.Duration) []State {
 	return states
 }
 
-// A stashed refund cancels the usage that it has overtaken, whatever the owner decides meanwhile, and no later usage.
+// A stashed refund cancels the usage that it has overtaken, even if the owner decides other checks meanwhile, and no later usage.
 func TestRefundOvertakesOwedUsage(t *testing.T) {
 	l, _ := LimitOf("quota month UTC", 0, 0, 100000)
 	for name, c := range map[string]struct {

@@ -26,7 +26,7 @@ type quotaTracker struct {
 	anyBilled bool // at least one quota has keep_usage
 }
 
-// hasQuotas reports whether at least one limit is a quota, or has had billed usage as one.
+// hasQuotas reports whether at least one limit is a quota, or may have had billed usage as one: see Book.InUse.
 func (t *quotaTracker) hasQuotas() bool { return t.count > 0 || t.book.InUse() }
 
 // update records the quotas of the given limits, and which usage they no longer keep.

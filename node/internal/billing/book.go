@@ -37,7 +37,7 @@ type Book struct {
 
 	current    atomic.Pointer[inForce]
 	hasChanges atomic.Bool // changed is not empty
-	// pins is replaced when it changes, and applied is the last value that the registry is known to have.
+	// pins is the result of Billed, and is replaced when it changes. applied is the last value that the registry of limits has.
 	pins, applied atomic.Pointer[map[string]limits.Terms]
 
 	mu           sync.Mutex // guards the fields below, and those of all watches that are not atomic

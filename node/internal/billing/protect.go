@@ -11,13 +11,13 @@ import (
 // Hooks connect a Book with the rest of its node. The functions are called without the book's lock, and may be nil.
 type Hooks struct {
 	Protect bool // the node runs with --protect-usage
-	// OnBilled is called when the result of Billed has changed.
+	// OnBilled is called when the result of Billed has changed. With Protect, it must be set.
 	OnBilled func()
 	// Publish saves the book, and sends it to the other nodes.
 	Publish func(context.Context) error
 	// Await waits for the latest books of the other nodes.
 	Await func(context.Context)
-	// Alone reports whether the node has reached none of its seeds. A check may wait for it.
+	// Alone reports whether the node has reached none of its seeds. It is called on the path of a check.
 	Alone func() bool
 	// HasUsage reports whether a report of a limit has any row.
 	HasUsage func(ctx context.Context, name string) bool
