@@ -118,6 +118,7 @@ func (g *customers) wantReport(t *testing.T, limit string, used int64) {
 	maps.DeleteFunc(got, func(key string, _ int64) bool { return !slices.Contains(g.keys, key) })
 	if !complete || !maps.Equal(got, want) {
 		t.Errorf("the report of %s has %v, complete %t, expected %d for each of %q", limit, got, complete, used, g.keys)
+		t.Log(running(g.cluster)[0].Operate("GET", "/v1/usage/"+limit, ""))
 	}
 }
 

@@ -205,7 +205,7 @@ func (l *Lister) read(ctx context.Context, set *limits.Set, f Filter, q Query, c
 func (l *Lister) readPaced(ctx context.Context, set *limits.Set, f Filter, perRow time.Duration, c *cursor) (Page, bool, error) {
 	begin := l.config.Now()
 	p, more, err := l.config.Source.read(ctx, f, c)
-	addBegins(p.Rows, set, f.Name)
+	addBegins(p.Rows, set, f.Name, c.Window.Start)
 	c.Due = begin.Add(time.Duration(len(p.Rows)) * perRow).UnixNano()
 	return p, more, err
 }
@@ -266,15 +266,20 @@ func (l *Lister) open(set *limits.Set, f Filter, q Query) (cursor, []Gap, error)
 	return c, nil, nil
 }
 
-// addBegins completes rows that lack the begin of their period. Redis does not store it for a plain quota.
-func addBegins(rows []bucket.KeyUsage, set *limits.Set, name string) {
+// addBegins completes rows that lack the begin of their period: older releases did not store it in Redis for a plain quota.
+// Such a period has no billing day, whatever the limit has now. start is that of the export, in Unix nanoseconds.
+func addBegins(rows []bucket.KeyUsage, set *limits.Set, name string, start int64) {
 	for i := range rows {
-		if row := &rows[i]; row.Begin == 0 {
-			if l := set.Resolve(name, row.Key).Limit; l.IsQuota() {
-				begin, _ := l.Period(time.Unix(0, row.End-1))
-				row.Begin = begin.UnixNano()
-			}
+		row := &rows[i]
+		if row.Begin != 0 {
+			continue
 		}
+		plain, err := set.Resolve(name, row.Key).Limit.WithBilling(bucket.Billing{})
+		if err != nil || !plain.IsQuota() {
+			continue
+		}
+		begin, _ := plain.Period(time.Unix(0, min(start, row.End-1))) // after an edit, the end may lie in a later period
+		row.Begin = begin.UnixNano()
 	}
 }
 

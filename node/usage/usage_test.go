@@ -192,3 +192,23 @@ func TestSharedStore(t *testing.T) {
 		}
 	})
 }
+
+// The row is that of an idle key, which an older release has counted by calendar months.
+func TestBeginOfAPeriodFromBeforeAnEdit(t *testing.T) {
+	for edited, want := range map[string]string{
+		"100/month, anchor_day: 5":           "2000-01-01 00:00:00",
+		"100/month, anchor_day: 21":          "2000-01-01 00:00:00",
+		"100/month, timezone: Europe/Berlin": "1999-12-31 23:00:00",
+		"100/day":                            "2000-01-10 00:00:00",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newTestCluster(t, "limits: [{name: api, quota: "+edited+"}]", 0)
+			time.Sleep(9 * day)
+			lister := c.listerOf(NewShared(scanner{"": {key: "idle"}}))
+			r := c.exportFrom(func() *Lister { return lister }, Query{Limit: "api"}, nil)
+			if got := time.Unix(0, r.rows[0].Begin).UTC().Format(time.DateTime); got != want || len(r.gaps) > 0 {
+				t.Errorf("%s: the period begins at %s with the gaps %v, expected %s and none", edited, got, r.gaps, want)
+			}
+		})
+	}
+}
