@@ -9,4 +9,4 @@ NODE_PATH=/usr/share/nodejs eslint -f unix --no-eslintrc -c test/eslintrc.json -
 tsc --allowJs --checkJs --noEmit --strict --target es2022 --module es2022 --lib es2022,dom,dom.iterable transport/admin/page/page.js
 tsc -p test/clients/testdata
 flake8 --max-line-length 150 docs test transport
-mypy --strict --config-file transport/client/python/pyproject.toml --cache-dir "${XDG_CACHE_HOME:-$HOME/.cache}/tokenring/mypy" transport/client/python/tokenring docs/example docs/recipes
+mypy --strict --config-file transport/client/python/pyproject.toml --cache-dir "${XDG_CACHE_HOME:-$HOME/.cache}/tokenring/mypy" transport/client/python/{tokenring,setup.py} docs/example docs/recipes

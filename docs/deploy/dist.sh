@@ -32,7 +32,10 @@ fi
 # The date of all files, also in the packages that nfpm builds.
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(commit_time)}
 export SOURCE_DATE_EPOCH
-out=$(realpath -m "$DIST")
+out=$(realpath -m "$DIST") || {
+	echo "dist: building a release needs the GNU tools of Linux. Installing a client does not: see docs/clients.md" >&2
+	exit 1
+}
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
@@ -112,7 +115,7 @@ clients() {
 	# Python knows only some labels of a pre-release.
 	[[ $number =~ ^[0-9.]+(-(a|alpha|b|beta|c|rc|pre|preview|dev)\.?[0-9]+)?$ ]] || number=${number%%-*}.dev${number##*[!0-9]}
 	client_source transport/client/python
-	sed -i "s/^version = .*/version = \"$number\"/" "$work/package/pyproject.toml"
+	sed -i "s/^VERSION = .*/VERSION = \"$number\"/" "$work/package/setup.py"
 	normalize "$work/package"
 	(cd "$work/package" && umask 022 && "$python" -c 'import sys, setuptools.build_meta as backend; backend.build_wheel(sys.argv[1])' "$out") \
 		>"$work/wheel.log" 2>&1 || { cat "$work/wheel.log" >&2 && exit 1; }

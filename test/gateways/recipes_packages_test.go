@@ -12,15 +12,9 @@ import (
 
 var frameworks = []string{"flask", "fastapi", "uvicorn", "django", "httpx"}
 
-// pip builds the same package from git, so one check shows that it is installed.
-func TestFirstCheckWithPythonFromGit(t *testing.T) {
-	long.Only(t)
-	firstCheck(t, packages.Installed(t, t.TempDir(), true))
-}
-
 func TestRecipesWithThePackages(t *testing.T) {
 	long.Only(t)
-	p := packages.Installed(t, t.TempDir(), false, frameworks...)
+	p := packages.Installed(t, t.TempDir(), frameworks...)
 	t.Run("first check", func(t *testing.T) { firstCheck(t, p) })
 	t.Run("routes and fakes", func(t *testing.T) { routesAndFakes(t, p) })
 	t.Run("route of the README", func(t *testing.T) { routeOfTheREADME(t, p) })

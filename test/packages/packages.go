@@ -38,26 +38,33 @@ func LinkedTo(tb testing.TB, source, dir string, modules ...string) Project {
 	return p
 }
 
-// Installed returns a project that has installed what `make clients` builds. With fromGit, pip builds the last commit instead.
-func Installed(tb testing.TB, dir string, fromGit bool, modules ...string) Project {
+// Installed returns a project that has installed the packages with the manual's commands.
+func Installed(tb testing.TB, dir string, modules ...string) Project {
+	tb.Helper()
+	p := WithClone(tb, dir, modules...)
+	p.Shell(tb, InstallCommand(tb, "pip install")+InstallCommand(tb, "npm install"))
+	return p
+}
+
+// WithClone returns an empty project with a virtual environment. $CLONE has a copy of the clients' source, and pip and npm
+// call no registry.
+func WithClone(tb testing.TB, dir string, modules ...string) Project {
 	tb.Helper()
 	p, clone := newProject(tb, dir, append(modules, "pip", "wheel")), tb.TempDir()
 	testneed.Program(tb, "npm")
-	p.run(tb, testneed.Program(tb, "make"), "-C", root(), "clients", "VERSION=v1.2.3-rc1", "DIST="+filepath.Join(clone, "bin/dist"))
-	page := filepath.Join(root(), "docs/clients.md")
-	pip := manual.Command(tb, page, "pip install")
-	if fromGit {
-		if _, err := os.Stat(filepath.Join(root(), ".git")); err != nil {
-			testneed.Missing(tb, "a git clone of the repository")
-		}
-		pip = "pip install 'git+file://" + root() + "#subdirectory=transport/client/python'\n"
+	if err := os.CopyFS(filepath.Join(clone, "transport/client"), os.DirFS(filepath.Join(root(), "transport/client"))); err != nil {
+		tb.Fatal(err)
 	}
-	// The manual's commands, made to install into the project without a registry.
-	p.run(tb, "sh", "-ec", `CLONE=$0
-pip() { python3 -m pip "$@" --no-index --no-deps --no-build-isolation --no-cache-dir --target site; }
-npm() { command npm "$@" --offline --no-audit --prefix . --cache "$CLONE"; }
-`+pip+manual.Command(tb, page, "npm install"), clone)
+	p.Shell(tb, "python3 -m venv --system-site-packages --without-pip venv; echo {} >package.json")
+	p.Python = filepath.Join(dir, "venv/bin/python3")
+	p.Env = append(p.Env, pathWith(p.Python), "CLONE="+clone, "npm_config_offline=true", "npm_config_audit=false", "npm_config_cache="+tb.TempDir())
 	return p
+}
+
+// InstallCommand returns the command in the clients' guide that begins with a text.
+func InstallCommand(tb testing.TB, start string) string {
+	tb.Helper()
+	return manual.Command(tb, filepath.Join(root(), "docs/clients.md"), start)
 }
 
 // NeedExpress ends the test unless Debian's Express is installed.
@@ -75,18 +82,29 @@ func (p Project) Command(tb testing.TB, name string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-func (p Project) run(tb testing.TB, name string, args ...string) {
+// Shell runs a script in the project, and returns its standard output.
+func (p Project) Shell(tb testing.TB, script string) string {
 	tb.Helper()
-	if out, err := p.Command(tb, name, args...).CombinedOutput(); err != nil {
-		tb.Fatalf("%s %q: %v\n%s", name, args, err, out)
+	const offlinePip = `pip() { python3 -m pip "$@" --no-index --no-deps --no-build-isolation --no-cache-dir; }; `
+	var stderr strings.Builder
+	cmd := p.Command(tb, "sh", "-ec", offlinePip+script)
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		tb.Fatalf("%s: %v\n%s%s", script, err, out, &stderr)
 	}
+	return string(out)
+}
+
+func pathWith(program string) string {
+	return "PATH=" + filepath.Dir(program) + string(os.PathListSeparator) + os.Getenv("PATH")
 }
 
 func newProject(tb testing.TB, dir string, modules []string) Project {
 	tb.Helper()
 	p := Project{Dir: dir, Python: python(tb, append(modules, "h11")), Node: testneed.Program(tb, "node")}
 	p.Env = []string{
-		"PATH=" + filepath.Dir(p.Python) + string(os.PathListSeparator) + os.Getenv("PATH"),
+		pathWith(p.Python),
 		"PYTHONPATH=" + filepath.Join(dir, "site"), "PYTHONDONTWRITEBYTECODE=1", "NODE_PATH=" + debianModules,
 	}
 	return p
