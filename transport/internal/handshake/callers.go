@@ -12,8 +12,12 @@ import (
 const (
 	// promptly is within how long of its first byte such a caller closes the connection.
 	promptly = 2 * time.Second
-	// servedFor is for how long one request shows that an address accepts the certificate.
+	// servedFor is for how long one request shows that some caller at an address accepts the certificate.
 	servedFor = 10 * time.Second
+	// mostSpares is how many unused connections a working pool may drop at once, as when its process exits.
+	mostSpares = 32
+	// mostTimeouts is how many handshakes a working caller may break off within servedFor.
+	mostTimeouts = 2
 	// mostProbes is how many connections in a second a health check may account for.
 	mostProbes = 3
 	// mostCallers bounds the addresses that are remembered.
@@ -27,9 +31,31 @@ type callers struct {
 }
 
 type caller struct {
-	served time.Time // when a connection last brought its first request
-	second time.Time // since when closes are counted
-	closes int
+	served           time.Time // when a connection last brought its first request
+	spares           int       // how many dropped connections its requests still excuse
+	closes, timeouts tally
+}
+
+// A tally counts events in fixed windows.
+type tally struct {
+	since time.Time
+	count int
+}
+
+// add counts an event, and returns the count of its window.
+func (t *tally) add(window time.Duration) int {
+	if time.Since(t.since) >= window {
+		*t = tally{since: time.Now()}
+	}
+	t.count++
+	return t.count
+}
+
+// An ending describes a connection that was closed without a request.
+type ending struct {
+	cause     Cause
+	completed bool // the handshake was complete
+	dropped   bool // as in conn
 }
 
 func (cs *callers) of(addr netip.Addr) *caller {
@@ -45,17 +71,33 @@ func (cs *callers) of(addr netip.Addr) *caller {
 func (cs *callers) serve(addr netip.Addr) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	cs.of(addr).served = time.Now()
+	c := cs.of(addr)
+	if time.Since(c.served) >= servedFor {
+		c.spares = 0
+	}
+	c.served = time.Now()
+	c.spares = min(c.spares+1, mostSpares)
 }
 
 // hangUp notes a connection that was closed without a request, and reports whether that is a failure.
-func (cs *callers) hangUp(addr netip.Addr, mayBeProbe bool) bool {
+func (cs *callers) hangUp(addr netip.Addr, e ending) bool {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	c, now := cs.of(addr), time.Now()
-	if now.Sub(c.second) >= time.Second {
-		c.second, c.closes = now, 0
+	c := cs.of(addr)
+	closes := c.closes.add(time.Second)
+	if time.Since(c.served) < servedFor {
+		return e.dropped && !c.excuseDrop(e.completed)
 	}
-	c.closes++
-	return now.Sub(c.served) >= servedFor && (!mayBeProbe || c.closes > mostProbes)
+	mayBeProbe := e.completed && e.cause == Closed && !e.dropped
+	return !mayBeProbe || closes > mostProbes
+}
+
+// excuseDrop reports whether a working caller can account for one more dropped connection. That has bounds, since another
+// program at the same address may have the wrong CA.
+func (c *caller) excuseDrop(completed bool) bool {
+	if c.spares == 0 {
+		return false
+	}
+	c.spares--
+	return completed || c.timeouts.add(servedFor) <= mostTimeouts
 }

@@ -207,8 +207,7 @@ func (c *conn) hangUp(completed bool) {
 	if c.name != "" && !c.hasName() { // without SNI, the caller may expect any name
 		cause = WrongName
 	}
-	mayBeProbe := completed && cause == Closed && !c.dropped
-	if c.owner.callers.hangUp(c.peer(), mayBeProbe) {
+	if c.owner.callers.hangUp(c.peer(), ending{cause: cause, completed: completed, dropped: c.dropped}) {
 		c.owner.fail(cause, c.peer(), nil)
 	}
 }

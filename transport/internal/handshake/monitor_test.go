@@ -48,7 +48,7 @@ func TestClosesWithoutARequest(t *testing.T) {
 		failures := func(closes int, every time.Duration) (n int) {
 			for range closes {
 				time.Sleep(every)
-				if cs.hangUp(stranger, true) {
+				if cs.hangUp(stranger, ending{cause: Closed, completed: true}) {
 					n++
 				}
 			}
@@ -73,4 +73,42 @@ func TestClosesWithoutARequest(t *testing.T) {
 			t.Errorf("%d addresses are remembered", len(cs.known))
 		}
 	})
+}
+
+func TestCallersThatShareAnAddress(t *testing.T) {
+	midway := ending{cause: Closed, dropped: true}
+	afterwards := ending{cause: Closed, completed: true, dropped: true}
+	for name, c := range map[string]struct {
+		ending         ending
+		seconds        int
+		served, closes int // in each second
+		failures       int
+	}{
+		"a client with a wrong CA after one request":     {midway, 1, 1, 60, 59},
+		"nginx with a wrong CA after one request":        {afterwards, 1, 1, 60, 59},
+		"nginx with a wrong CA after many requests":      {afterwards, 1, 1000, 60, 60 - mostSpares},
+		"a client with a wrong CA beside a health check": {midway, 10, 2, 1, 10 - mostTimeouts},
+		"a gateway with rare timeouts":                   {midway, 1, 10, 2, 0},
+		"processes that exit with unused connections":    {afterwards, 60, 20, 20, 0},
+		"a gateway whose health checks reset":            {ending{cause: Closed}, 60, 1, 10, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var cs callers
+			failures := 0
+			for range c.seconds {
+				for range c.served {
+					cs.serve(stranger)
+				}
+				for range c.closes {
+					if cs.hangUp(stranger, c.ending) {
+						failures++
+					}
+				}
+				time.Sleep(time.Second)
+			}
+			if failures != c.failures {
+				t.Errorf("%s: %d failures, want %d", name, failures, c.failures)
+			}
+		})
+	}
 }
