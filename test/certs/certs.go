@@ -70,6 +70,9 @@ func (a *Authority) issue(tb testing.TB, name string, ca bool) (*x509.Certificat
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(cmp.Or(a.Lasts, 24*time.Hour)),
 		DNSNames: append([]string{"localhost"}, a.Names...), IPAddresses: append([]net.IP{net.IPv4(127, 0, 0, 1)}, a.Addrs...),
 	}
+	if ca {
+		template.KeyUsage = x509.KeyUsageCertSign // Python 3.13 and later require it
+	}
 	parent, signer := a.cert, a.key
 	if parent == nil {
 		parent, signer = template, key
