@@ -14,7 +14,7 @@ UNIT = $(shell go list ./... | grep -vE '/test(/|$$)')
 
 .PHONY: help
 help: ## Lists the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 .PHONY: build
 build: ## Builds bin/tokenring
@@ -120,6 +120,15 @@ test-simulation-long:
 RACE_SEEDS = 2
 test-simulation-race:
 	SEED=1001 go run ./test/race $(TEST_JSON) -count=1 -timeout 2h -run 'Once|Broken' ./test/simulation -args -seeds $(RACE_SEEDS)
+
+# Of test/manual, only the tests of the example run.
+CURRENT_TESTS = $(shell sed -n 's/^func \(Test[[:alnum:]_]*\).*/\1/p' test/gateways/*.go test/clients/*.go test/manual/example*.go | paste -sd '|' -)
+
+.PHONY: test-current
+test-current: test-binary ## Tests the gateways, the clients and the example with Debian's newest versions, which it keeps in ~/.cache/tokenring; needs root
+	@test/current.sh install
+	@go mod download
+	@test/current.sh run env $(SIDE_BY_SIDE) -run '^($(CURRENT_TESTS))$$' $(ARGS) ./test/gateways ./test/clients ./test/manual
 
 .PHONY: upgrade
 upgrade: ## Tests rolling upgrades and rollbacks of each release under load, and enabling encryption
