@@ -206,7 +206,6 @@ func TestQueuedRequestsFailOpen(t *testing.T) {
 	long.Only(t)
 	const clients = 400
 	patientWithItself := map[string]map[string]string{
-		"caddy":   {"response_header_timeout 2s": "response_header_timeout 20s"},
 		"haproxy": {"timeout = 6000": "timeout = 20000"},
 	}
 	node := harness.Start(t, harness.Config{Nodes: 1, Limits: denyingLimits, Flags: trustGateways}).Nodes()[0]

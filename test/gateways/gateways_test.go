@@ -64,7 +64,7 @@ var servers = []server{
 		local:   ":%s {\n\tbind 127.0.0.1",
 		naming:  "/v1/authorize/",
 		patient: map[string]string{"100ms": "20s", "250ms": "20s", "400ms": "20s"},
-		closed:  map[string]string{"import application # lets": "respond 503 # lets"},
+		closed:  map[string]string{"#respond 503": "respond 503"},
 		behind:  map[string]string{"#trusted_proxies 10.0.0.0/8": "trusted_proxies 127.0.9.1"},
 		own:     map[string]func(*testing.T, string) string{":8078": ownPort},
 	},
