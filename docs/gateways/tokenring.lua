@@ -39,6 +39,9 @@ local function call(method, path, headers)
 end
 
 core.register_action("tokenring", {"http-req"}, function(txn, limit)
+    if txn:get_var("txn.tokenring") == "denied" then
+        return -- by an earlier rule, so this limit must neither count nor allow the request
+    end
     -- HAProxy goes on with the request if it aborts this function, as when a client half-closes.
     txn:set_var("txn.tokenring", "denied")
 
@@ -61,7 +64,8 @@ core.register_action("tokenring", {"http-req"}, function(txn, limit)
         txn:set_var("txn.tokenring", "undecided")
     end
     if received["x-ratelimit-lease"] then
-        txn:set_var("txn.tokenring_lease", received["x-ratelimit-lease"])
+        local earlier = txn:get_var("txn.tokenring_lease")
+        txn:set_var("txn.tokenring_lease", (earlier and earlier .. " " or "") .. received["x-ratelimit-lease"])
     end
     for _, name in ipairs(shown) do
         if received[name] then
@@ -71,8 +75,8 @@ core.register_action("tokenring", {"http-req"}, function(txn, limit)
 end, 1)
 
 local function release(txn)
-    local lease = txn:get_var("txn.tokenring_lease")
-    if lease then
+    local leases = txn:get_var("txn.tokenring_lease") or ""
+    for lease in leases:gmatch("%S+") do
         -- In the background, so that the client does not wait for it.
         core.register_task(function() call("DELETE", "/v1/leases/" .. lease, {}) end)
     end

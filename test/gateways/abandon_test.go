@@ -21,6 +21,8 @@ func TestAbandonedRequestLeavesItsPlace(t *testing.T) {
 			endless := map[string]string{"250ms": "2h"} // or a timeout would end the check
 			if s.program == "haproxy" {
 				endless["#option abortonclose"] = "option abortonclose"
+				endless["#option httpclose"] = "option httpclose"
+				s.local += " defer-accept"
 			}
 			limit := s.limit("default;max_wait_ms=5400000")
 			if s.program == "nginx" {
@@ -46,5 +48,21 @@ func TestAbandonedRequestLeavesItsPlace(t *testing.T) {
 				t.Errorf("%d requests have reached the application, expected 1", n)
 			}
 		})
+	}
+}
+
+// The test adds the default of HAProxy 3.3, so that it also applies to older versions.
+func TestHAProxyServesClientsThatHalfClose(t *testing.T) {
+	s, node := servers[2], startRecorder(t).addr
+	g := s.start(t, []string{node, node, node}, s.patient, map[string]string{"\ndefaults\n": "\ndefaults\n    option abortonclose\n"})
+	for range 10 {
+		conn := g.dial(t)
+		if _, err := io.WriteString(conn, rawRequest("GET /")); err != nil || conn.CloseWrite() != nil {
+			t.Fatalf("send a request and half-close its connection: %v", err)
+		}
+		if status := finalStatus(conn); status != http.StatusOK {
+			t.Errorf("got %d", status)
+		}
+		conn.Close()
 	}
 }
