@@ -9,19 +9,27 @@ http:
     site:
       entryPoints: [site]
       rule: PathPrefix(`/`)
-      middlewares: [limited]
+      middlewares: [limited] # after your own, such as headers and authentication
       service: application
-    # CORS preflight requests (OPTIONS) are not counted. Keep the rule the same as that of "site", plus
-    # the method: the longer rule wins. List all middlewares of "site" here too, except "limited".
+    # Uncomment this to skip health checks and static files. Add the conditions and middlewares of
+    # "site", except "limited", or these paths lose its access control.
+    #uncounted:
+    #  entryPoints: [site]
+    #  rule: PathRegexp(`^/(healthz|static(/\w[\w.-]*)+)$`)
+    #  service: application
+    # Allows the checks of CORS preflight requests (OPTIONS) without counting them. The requests
+    # still pass all other middlewares of "site".
     preflight:
-      entryPoints: [site]
-      rule: PathPrefix(`/`) && Method(`OPTIONS`)
-      service: application
+      entryPoints: [tokenring]
+      rule: PathPrefix(`/v1/authorize/`) && Method(`OPTIONS`)
+      priority: 1000001
+      service: ping@internal
     # ForwardAuth supports one address and has a fixed 30 s timeout. It therefore calls this
     # internal router, which adds load balancing and shorter timeouts.
     tokenring:
       entryPoints: [tokenring]
       rule: PathPrefix(`/v1/authorize/`)
+      priority: 1000000 # your routers without entryPoints also listen here
       middlewares: [bounded, no-answer, another-node]
       service: tokenring
 
@@ -29,6 +37,7 @@ http:
     limited:
       forwardAuth:
         address: http://127.0.0.1:8079/v1/authorize/default # the limit name
+        preserveRequestMethod: true # for the router "preflight"
         # The entry point has removed the X-Forwarded-* headers of all but its trustedIPs: see traefik.yml.
         trustForwardHeader: true
         # For limits with "identify: header:NAME". Traefik forwards every header if this list is
@@ -41,7 +50,7 @@ http:
     #  forwardAuth:
     #    address: http://127.0.0.1:3001/ # your authentication service
     #    authResponseHeaders: [X-Plan]
-    # CORS: uncomment this, and put "pages" first in the middlewares of "site" and of "preflight".
+    # CORS: uncomment this, and put "pages" first in the middlewares of "site".
     # Traefik then answers preflight requests, and scripts can read the 429. Your application must
     # not handle CORS as well.
     #pages:

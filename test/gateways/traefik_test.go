@@ -84,7 +84,7 @@ func TestNodeWarnsOfLoopbackClients(t *testing.T) {
 	}
 }
 
-// Only OPTIONS reaches the application uncounted, and only where other requests would reach it too.
+// Only OPTIONS reaches the application uncounted, and through the same router as other requests, with the site's middlewares.
 func TestTraefikSkipsOnlyPreflights(t *testing.T) {
 	type router struct {
 		Rule, Service string
@@ -93,7 +93,10 @@ func TestTraefikSkipsOnlyPreflights(t *testing.T) {
 		Middlewares   []string
 	}
 	var file struct {
-		HTTP struct{ Routers map[string]router }
+		HTTP struct {
+			Routers     map[string]router
+			Middlewares map[string]map[string]map[string]any
+		}
 	}
 	if err := yaml.Unmarshal([]byte(readDoc(t, "gateways/traefik-site.yml")), &file); err != nil {
 		t.Fatal(err)
@@ -102,8 +105,17 @@ func TestTraefikSkipsOnlyPreflights(t *testing.T) {
 	if !slices.Equal(site.Middlewares, []string{"limited"}) || site.Priority != 0 || len(file.HTTP.Routers) != 3 {
 		t.Fatalf("the routers are %+v", file.HTTP.Routers)
 	}
-	// Without priorities, the longer rule wins.
-	want := router{Rule: site.Rule + " && Method(`OPTIONS`)", Service: site.Service, EntryPoints: site.EntryPoints}
+	if file.HTTP.Middlewares["limited"]["forwardAuth"]["preserveRequestMethod"] != true {
+		t.Error("checks do not have the method of their request")
+	}
+	node := startDenyingNode(t)
+	for _, method := range []string{"HEAD", "POST", "CONNECT", "PRI", "options"} {
+		if got := sendRaw(t, "127.0.0.1", node, method+" /v1/authorize/default"); got.Status != http.StatusTooManyRequests {
+			t.Errorf("a check with %s got %d", method, got.Status)
+		}
+	}
+	checks := file.HTTP.Routers["tokenring"]
+	want := router{Rule: checks.Rule + " && Method(`OPTIONS`)", Service: "ping@internal", Priority: checks.Priority + 1, EntryPoints: checks.EntryPoints}
 	if got := file.HTTP.Routers["preflight"]; !reflect.DeepEqual(got, want) {
 		t.Errorf("the router for preflights is %+v, expected %+v", got, want)
 	}
