@@ -14,9 +14,16 @@ static_resources:
             virtual_hosts:
             - name: site
               domains: ["*"]
-              routes: [{match: {prefix: /}, route: {cluster: application}}]
+              routes:
+              # Uncomment this to skip health checks and static files.
+              #- match: {safe_regex: {regex: '/(healthz|static(/\w[\w.-]*)+)'}}
+              #  route: {cluster: application}
+              #  typed_per_filter_config:
+              #    tokenring: {"@type": type.googleapis.com/envoy.config.route.v3.FilterConfig, disabled: true}
+              - {match: {prefix: /}, route: {cluster: application}}
           http_filters:
-          - name: envoy.filters.http.ext_authz
+          # Add this filter after your own. Its name keeps their per-route settings apart from it.
+          - name: tokenring
             typed_config:
               "@type": type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
               failure_mode_allow: true
@@ -38,10 +45,24 @@ static_resources:
   clusters:
   - name: tokenring
     type: STRICT_DNS
+    connect_timeout: 1s     # includes a TLS handshake
+    # Skips a node that is dead, stalled or stopping. Checks are not retried, since the node may have counted them.
+    health_checks:
+    - http_health_check: {path: /readyz}
+      interval: 0.5s
+      no_traffic_interval: 0.5s     # 60 s by default
+      timeout: 0.5s
+      unhealthy_threshold: 2
+      healthy_threshold: 1
+    # Calls unhealthy nodes only if no other is left. By default, Envoy does so once fewer than half are healthy.
+    common_lb_config: {healthy_panic_threshold: {value: 1}}
     # Envoy fails open for checks beyond these thresholds, which are 1024 by default. Keep max_connections of all Envoys
     # below the nodes' --max-conns.
     circuit_breakers:
       thresholds: [{max_connections: 6000, max_pending_requests: 1000000, max_requests: 1000000}]
+    # Closes idle connections to a host that is gone. The times are in seconds.
+    upstream_connection_options:
+      tcp_keepalive: {keepalive_time: 10, keepalive_interval: 1, keepalive_probes: 2}
     load_assignment:
       cluster_name: tokenring
       endpoints: [{lb_endpoints: [{endpoint: {address: {socket_address: {address: tokenring, port_value: 8080}}}}]}]

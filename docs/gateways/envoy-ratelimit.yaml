@@ -15,15 +15,23 @@ static_resources:
             virtual_hosts:
             - name: site
               domains: ["*"]
-              routes: [{match: {prefix: /}, route: {cluster: application}}]
+              routes:
+              # Uncomment this to skip health checks and static files.
+              #- match: {safe_regex: {regex: '/(healthz|static(/\w[\w.-]*)+)'}}
+              #  route: {cluster: application}
+              #  typed_per_filter_config:
+              #    tokenring: {"@type": type.googleapis.com/envoy.config.route.v3.FilterConfig, disabled: true}
+              - {match: {prefix: /}, route: {cluster: application}}
               rate_limits:
               - actions: [{masked_remote_address: {v6_prefix_mask_len: 64}}]      # also limits requests without x-user
               - actions: [{request_headers: {header_name: x-user, descriptor_key: user}}]
           http_filters:
-          - name: envoy.filters.http.ratelimit
+          # Add this filter after your own. Its name keeps their per-route settings apart from it.
+          - name: tokenring
             typed_config:
               "@type": type.googleapis.com/envoy.extensions.filters.http.ratelimit.v3.RateLimit
               domain: shop
+              timeout: 0.25s     # 20 ms by default
               enable_x_ratelimit_headers: DRAFT_VERSION_03
               rate_limit_service: {transport_api_version: V3, grpc_service: {envoy_grpc: {cluster_name: tokenring}}}
           - name: envoy.filters.http.router
@@ -31,6 +39,17 @@ static_resources:
   clusters:
   - name: tokenring
     type: STRICT_DNS
+    connect_timeout: 1s     # includes a TLS handshake
+    # Skips a node that is dead, stalled or stopping. Checks are not retried, since the node may have counted them.
+    health_checks:
+    - grpc_health_check: {}
+      interval: 0.5s
+      no_traffic_interval: 0.5s     # 60 s by default
+      timeout: 0.5s
+      unhealthy_threshold: 2
+      healthy_threshold: 1
+    # Calls unhealthy nodes only if no other is left. By default, Envoy does so once fewer than half are healthy.
+    common_lb_config: {healthy_panic_threshold: {value: 1}}
     # Envoy fails open for checks beyond these thresholds, which are 1024 by default. Keep max_connections of all Envoys
     # below the nodes' --max-conns.
     circuit_breakers:
@@ -38,7 +57,10 @@ static_resources:
     typed_extension_protocol_options:
       envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
         "@type": type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
-        explicit_http_config: {http2_protocol_options: {}}
+        explicit_http_config:
+          http2_protocol_options:
+            # Closes connections to a host that hangs. Nodes refuse pings that are less than 5 s apart.
+            connection_keepalive: {interval: 10s, timeout: 2s}
     load_assignment:
       cluster_name: tokenring
       endpoints: [{lb_endpoints: [{endpoint: {address: {socket_address: {address: tokenring, port_value: 8081}}}}]}]

@@ -150,7 +150,7 @@ func TestExamplesAreValid(t *testing.T) {
 		{extAuthzExample, "authorization_request:", "authorization_request:\n" + strings.Repeat(" ", 18) +
 			"allowed_headers: {patterns: [{exact: a}]}", "allowed_headers is deprecated"},
 		{rateLimitExample, "{cluster_name: tokenring}", "{cluster_name: limiter}", "limiter is not defined"},
-		{rateLimitExample, "{cluster: application}", "{cluster: shop}", "shop is not defined"},
+		{rateLimitExample, "{cluster: application}}", "{cluster: shop}}", "shop is not defined"},
 	} {
 		exampleIn(t, c.file)
 		_, err := readExample(strings.Replace(shipped(t, c.file), c.right, c.wrong, 1))
