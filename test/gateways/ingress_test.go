@@ -26,7 +26,10 @@ http {
     client_body_temp_path DIR/own; proxy_temp_path DIR/own; fastcgi_temp_path DIR/own; uwsgi_temp_path DIR/own; scgi_temp_path DIR/own;
     server {
         listen LISTEN;
+        satisfy any; # stands for an earlier value of the annotation
         location / {
+            SATISFY
+            deny 127.0.23.2;
             auth_request /_external-auth;
             proxy_pass http://APPLICATION;
         }
@@ -83,7 +86,12 @@ func startIngress(t *testing.T, path, node string) *gateway {
 		t.Fatalf("docs/%s has no annotation", path)
 	}
 	dir, g := t.TempDir(), &gateway{addr: harness.FreeAddr(t), app: startRecorder(t)}
+	satisfy := ""
+	if strings.Contains(page, "nginx.ingress.kubernetes.io/satisfy: all") {
+		satisfy = "satisfy all;"
+	}
 	config := strings.NewReplacer(
+		"SATISFY", satisfy,
 		"DIR", dir, "LISTEN", g.addr, "APPLICATION", g.app.addr, "HEADERS", ingressHeaders(t, page), "NODE", node, "URL", url[1],
 	).Replace(ingress)
 	run(t, dir, s.path(), []string{"-c", writeFile(t, dir, "nginx.conf", config)})
@@ -93,6 +101,9 @@ func startIngress(t *testing.T, path, node string) *gateway {
 
 func TestIngressNginx(t *testing.T) {
 	g, c := startIngress(t, "gateways.md", startNodes(t)[0]), newClient(t, "127.0.23.1")
+	if got := newClient(t, "127.0.23.2").get(g.url("/")); got.Status != http.StatusForbidden {
+		t.Errorf("an address that the Ingress refuses got %d", got.Status)
+	}
 	for n := range burst + 2 {
 		want := http.StatusOK
 		if n >= burst {
