@@ -227,10 +227,24 @@ export interface RateLimitOptions<Req, Res> {
   denied?: (req: Req, res: Res, next: (error?: unknown) => void) => unknown;
 }
 
+// @ts-ignore: the types of Express are optional
+import type { Request as ExpressRequest, Response as ExpressResponse } from "express";
+
+/**
+ * The routes of Express are generic in their request and response, so TypeScript infers only `next` from them, and leaves the others at their
+ * Default. This replaces it if `next` is that of Express, whose last overload takes "route".
+ */
+type OnRoute<Next, Inferred, Default, OfExpress> =
+  [Next, Default] extends [(signal: infer Signal) => void, Inferred] ? ([Signal] extends ["route" | "router"] ? OfExpress : Inferred) : Inferred;
+
 /** Returns middleware that checks each request and sets the rate limit headers. A slot is held until the handler ends the response. */
-export function rateLimit<Req extends HttpRequest = HttpRequest, Res extends HttpResponse = HttpResponse>(
-  options: RateLimitOptions<Req, Res>,
-): Middleware<Req, Res>;
+export function rateLimit<
+  Req extends HttpRequest = HttpRequest,
+  Res extends HttpResponse = HttpResponse,
+  Next extends (error?: unknown) => void = (error?: unknown) => void,
+>(
+  options: RateLimitOptions<OnRoute<Next, Req, HttpRequest, ExpressRequest>, OnRoute<Next, Res, HttpResponse, ExpressResponse>>,
+): (req: Req, res: Res, next: Next) => void;
 
 declare global {
   namespace Express {
