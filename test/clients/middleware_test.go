@@ -93,6 +93,8 @@ const (
 	proxy   = "127.0.0.9" // trusted
 )
 
+var upgrade = []string{"Connection: Upgrade", "Upgrade: websocket", "Sec-WebSocket-Version: 13", "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA=="}
+
 func TestMiddleware(t *testing.T) {
 	for _, name := range []string{"flask", "django", "fastapi", "express"} {
 		t.Run(name, func(t *testing.T) {
@@ -206,7 +208,6 @@ func (s service) slots(t *testing.T) {
 	conn.Close()
 	free()
 	if s.name == "fastapi" {
-		upgrade := []string{"Connection: Upgrade", "Upgrade: websocket", "Sec-WebSocket-Version: 13", "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA=="}
 		_, conn = hold("/socket", http.StatusSwitchingProtocols, upgrade...)
 		if second, _ := s.open(t, visitor, "GET /socket", "", append(upgrade, one)...); second.StatusCode != http.StatusForbidden {
 			t.Errorf("a second WebSocket got %d", second.StatusCode)

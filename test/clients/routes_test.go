@@ -26,18 +26,28 @@ import (
 )
 
 // startRoutes starts an application of testdata/routes.py or routes.js, or the same in Go.
-func startRoutes(t *testing.T, name string, n *harness.Node, timeout time.Duration) service {
+func startRoutes(t *testing.T, name string, n *harness.Node, policy string, timeout time.Duration) service {
 	if name != "go" {
-		return startApp(t, name, "routes", n, "allow", timeout)
+		return startApp(t, name, "routes", n, policy, timeout)
 	}
-	c, err := goclient.New(goclient.Config{Addrs: []string{n.GRPC}, Timeout: timeout})
+	config := goclient.Config{Addrs: []string{n.GRPC}, Timeout: timeout}
+	if policy == "deny" {
+		config.OnFailure = goclient.Deny
+	}
+	c, err := goclient.New(config)
 	must(t, err)
 	c.Start()
 	t.Cleanup(func() { _ = c.Close(context.Background()) })
 	s, routes := service{name: name, node: n, dir: t.TempDir()}, http.NewServeMux()
-	route := func(path, limit string, counts func(int) bool, handler http.HandlerFunc) {
-		byUser := func(r *http.Request, check *goclient.Check) bool { check.Key = r.Header.Get("X-User"); return true }
-		routes.Handle(path, c.Middleware(goclient.HTTPConfig{Limit: limit, Choose: byUser, Counts: counts})(handler))
+	limited := func(limits string, counts func(int) bool, handler http.HandlerFunc) http.HandlerFunc {
+		byUser := func(r *http.Request, check *goclient.Check) bool {
+			check.Limits, check.Key = strings.Split(limits, ","), r.Header.Get("X-User")
+			return true
+		}
+		return c.Middleware(goclient.HTTPConfig{Choose: byUser, Counts: counts})(handler).ServeHTTP
+	}
+	route := func(path, limits string, counts func(int) bool, handler http.HandlerFunc) {
+		routes.Handle(path, limited(limits, counts, handler))
 	}
 	work := func() {
 		_ = os.WriteFile(filepath.Join(s.dir, "working"), nil, 0o600) // the test waits for it
@@ -54,6 +64,8 @@ func startRoutes(t *testing.T, name string, n *harness.Node, timeout time.Durati
 		}
 	})
 	route("/fail", "quota", func(status int) bool { return status < 500 }, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+	route("/download", "slots,quota", nil, limited("one", nil, func(http.ResponseWriter, *http.Request) { work() }))
+	route("/stacked/plain", "quota,window", nil, limited("tokens", func(status int) bool { return status != 429 }, innerRoute(c).ServeHTTP))
 	route("/", "large", nil, func(http.ResponseWriter, *http.Request) {})
 	server := httptest.NewServer(routes)
 	t.Cleanup(server.Close)
@@ -95,11 +107,13 @@ func TestRoutes(t *testing.T) {
 	n := startNode(t)
 	for _, name := range frameworks {
 		t.Run(name, func(t *testing.T) {
-			s := startRoutes(t, name, n, patient)
+			s := startRoutes(t, name, n, "deny", patient)
 			t.Run("by user", s.byUser)
 			t.Run("failed logins", s.failedLogins)
 			t.Run("no charge for a 5xx", s.noChargeForErrors)
 			t.Run("a client that leaves", s.clientLeaves)
+			t.Run("stacked limits", s.stackedLimits)
+			t.Run("cancelled requests", s.cancelledRequests)
 			if name != "go" {
 				t.Run("uncaught denial", s.uncaughtDenial)
 				t.Run("shutdown", s.shutdown)
@@ -184,8 +198,13 @@ func (s service) clientLeaves(t *testing.T) {
 }
 
 func (s service) uncaughtDenial(t *testing.T) {
-	if got := s.get(t, visitor, "/uncaught"); got.Status != http.StatusTooManyRequests || got.Header.Get("X-RateLimit-Limit") != "20" {
+	key, user := s.user("grace")
+	if got := s.get(t, visitor, "/uncaught", user); got.Status != http.StatusTooManyRequests || got.Header.Get("X-RateLimit-Limit") != "20" {
 		t.Errorf("got %d %v", got.Status, got.Header)
+	}
+	if s.name != "express" { // its middleware does not see the errors of a handler
+		awaitUsed(t, s.node, "window", key, 1)
+		awaitUsed(t, s.node, "quota", key, 0)
 	}
 }
 
@@ -221,7 +240,7 @@ func TestThroughputDuringAStall(t *testing.T) {
 	for _, name := range []string{"flask", "fastapi", "express", "go"} {
 		t.Run(name, func(t *testing.T) {
 			n := startNode(t)
-			s := startRoutes(t, name, n, time.Second)
+			s := startRoutes(t, name, n, "allow", time.Second)
 			healthy := s.throughput(t)
 			n.Stop()
 			stalled := s.throughput(t)

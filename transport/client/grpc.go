@@ -45,6 +45,9 @@ type GRPCConfig struct {
 // defined, they are too old for costs or this service is no trusted caller, it passes with Allow
 // and fails with UNAVAILABLE otherwise.
 //
+// If a later middleware or interceptor of this package refuses the call, the quotas of this check are refunded. Its rates and
+// windows stay counted, unless Counts says otherwise.
+//
 // It panics if config.Limit cannot be the name of a limit.
 func (c *Client) UnaryInterceptor(config GRPCConfig) grpc.UnaryServerInterceptor {
 	c.vetGuard(config.Limit, config.Identity)
@@ -54,9 +57,15 @@ func (c *Client) UnaryInterceptor(config GRPCConfig) grpc.UnaryServerInterceptor
 		if err != nil {
 			return nil, err
 		}
+		if admitted == nil {
+			return handler(ctx, req)
+		}
 		defer admitted.release()
+		if admitted.hasQuota() {
+			ctx = admitted.attach(ctx)
+		}
 		response, err := handler(ctx, req)
-		config.count(admitted, err)
+		admitted.responded(config.counts(err))
 		return response, err
 	}
 }
@@ -70,24 +79,35 @@ func (c *Client) StreamInterceptor(config GRPCConfig) grpc.StreamServerIntercept
 		if err != nil {
 			return err
 		}
+		if admitted == nil {
+			return handler(srv, stream)
+		}
 		defer admitted.release()
+		if admitted.hasQuota() {
+			stream = streamWithContext{stream, admitted.attach(stream.Context())}
+		}
 		err = handler(srv, stream)
-		config.count(admitted, err)
+		admitted.responded(config.counts(err))
 		return err
 	}
 }
 
-// count refunds a call unless the error of its handler, which may be nil, counts.
-func (config GRPCConfig) count(admitted admission, err error) {
-	if config.Counts != nil && !config.Counts(status.Code(err)) {
-		admitted.refund()
-	}
+type streamWithContext struct {
+	grpc.ServerStream
+	ctx context.Context
 }
 
-// guardCall is guard for a call.
+func (s streamWithContext) Context() context.Context { return s.ctx }
+
+// counts reports whether a call counts whose handler has returned this error, which may be nil.
+func (config GRPCConfig) counts(err error) bool {
+	return config.Counts == nil || config.Counts(status.Code(err))
+}
+
+// guardCall is guard for a call. The admission is nil if Choose skips the call.
 func (c *Client) guardCall(
 	ctx context.Context, config GRPCConfig, method string, set func(metadata.MD) error,
-) (admission, error) {
+) (*admission, error) {
 	var other peer.Peer
 	if p, ok := peer.FromContext(ctx); ok {
 		other = *p
@@ -97,7 +117,7 @@ func (c *Client) guardCall(
 	})
 	check := Check{Limit: config.Limit, Key: key}
 	if config.Choose != nil && !config.Choose(ctx, method, &check) {
-		return admission{func() {}, func() {}}, nil
+		return nil, nil
 	}
 	headers := metadata.MD{}
 	admitted, refused := c.guard(ctx, check, key, func(name, value string) { headers.Set(name, value) })
@@ -111,5 +131,5 @@ func (c *Client) guardCall(
 			s = detailed
 		}
 	}
-	return admission{}, s.Err()
+	return nil, s.Err()
 }

@@ -28,14 +28,8 @@ type refusal struct {
 	retry   time.Duration // after which the client may try again; 0 or Never if that is not known
 }
 
-// An admission is a request whose handler may run.
-type admission struct {
-	release func() // has to be called when the handler has ended
-	refund  func() // for a response that does not count
-}
-
 // guard makes the check of a request, whose client has this address as its key. It sets the headers that a node would set over HTTP.
-func (c *Client) guard(ctx context.Context, check Check, address string, set func(name, value string)) (admission, *refusal) {
+func (c *Client) guard(ctx context.Context, check Check, address string, set func(name, value string)) (*admission, *refusal) {
 	check.defaultKeys(address)
 	var a Answer
 	err := ctx.Err()
@@ -61,9 +55,10 @@ func (c *Client) guard(ctx context.Context, check Check, address string, set fun
 		}
 	}
 	if refused := c.refusalOf(ctx, &a, err, set); refused != nil {
-		return admission{}, refused
+		noteRefusal(ctx)
+		return nil, refused
 	}
-	return admission{c.keep(&check, &a), func() { c.refund(&check, &a) }}, nil
+	return &admission{client: c, check: &check, answer: &a, release: c.keep(&check, &a)}, nil
 }
 
 // defaultKeys replaces empty keys. They would stand for the address of this service, and so join all clients in one bucket.

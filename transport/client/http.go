@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"encoding/json"
 	"net/http"
 	"net/netip"
@@ -41,6 +42,9 @@ type HTTPConfig struct {
 // Fail. If the nodes refuse to check it, because its limit is not defined, they are too old for costs or this service is
 // not a trusted caller, it passes with Allow and gets 503 otherwise.
 //
+// If a later middleware or interceptor of this package refuses the request, the quotas of this check are refunded. Its rates and
+// windows stay counted, unless Counts says otherwise.
+//
 // It panics if config.Limit cannot be the name of a limit.
 func (c *Client) Middleware(config HTTPConfig) func(http.Handler) http.Handler {
 	c.vetGuard(config.Limit, config.Identity)
@@ -59,17 +63,28 @@ func (c *Client) Middleware(config HTTPConfig) func(http.Handler) http.Handler {
 				return
 			}
 			defer admitted.release()
+			handler := next
+			if admitted.hasQuota() {
+				handler = withContext(admitted.attach(r.Context()), next)
+			}
 			if config.Counts == nil {
-				next.ServeHTTP(w, r)
+				handler.ServeHTTP(w, r)
+				admitted.responded(true)
 				return
 			}
-			serveCounting(next, w, r, func(status int) {
-				if !config.Counts(status) {
-					admitted.refund()
-				}
-			})
+			serveCounting(handler, w, r, func(status int) { admitted.responded(config.Counts(status)) })
 		})
 	}
+}
+
+// withContext gives a handler another context. That copies the request, but outer middleware reads the route from the original, and the
+// server the uploaded files that it has to delete.
+func withContext(ctx context.Context, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		inner := r.WithContext(ctx)
+		defer func() { r.Pattern, r.MultipartForm = inner.Pattern, inner.MultipartForm }()
+		next.ServeHTTP(w, inner)
+	})
 }
 
 // setHeader sets a header. Each of several middlewares adds its limits to RateLimit and RateLimit-Policy, the innermost first.

@@ -5,7 +5,7 @@ const { setTimeout: sleep } = require("node:timers/promises");
 const express = require("express");
 const { Client, rateLimit } = require("tokenring");
 
-const client = new Client({ urls: process.env.NODE, timeout: 1000 * process.env.TIMEOUT });
+const client = new Client({ urls: process.env.NODE, timeout: 1000 * process.env.TIMEOUT, onFailure: process.env.POLICY });
 const byUser = (limit, counts) => rateLimit({ client, choose: (req) => ({ limit, key: req.get("X-User") }), counts });
 
 async function work() {
@@ -24,6 +24,13 @@ app.get("/fail", byUser("quota", (status) => status < 500), () => {
   throw new Error("the handler has failed");
 });
 app.get("/uncaught", (req, res, next) => client.slot({ limit: "twenty", key: "uncaught", cost: 21 }, () => res.end()).catch(next));
+const inner = (req) => ({ limit: req.get("X-Inner"), key: req.get("X-User"), cost: Number(req.get("X-Cost")) });
+const respond = (req, res) => res.sendStatus(Number(req.get("X-Status")));
+app.use("/stacked", byUser("quota,window"));
+app.get("/stacked/plain", byUser("tokens", (status) => status !== 429), rateLimit({ client, choose: inner }), respond);
+app.get("/stacked/custom", rateLimit({ client, choose: inner, denied: (req, res) => res.sendStatus(402) }), respond);
+app.get("/stacked/soft", rateLimit({ client, choose: inner, denied: (req, res, next) => next() }), respond);
+app.get("/download", byUser("slots,quota"), byUser("one"), (req, res) => work().then(() => res.sendFile(__filename)));
 app.get("/", rateLimit({ client, limit: "large" }), (req, res) => res.end());
 const server = app.listen(Number(process.argv[2]), "127.0.0.1");
 process.on("SIGTERM", () => {

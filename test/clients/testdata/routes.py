@@ -1,14 +1,16 @@
 """The same limited routes in each framework. The header X-User stands for a login."""
 
 import asyncio
+import gc
 import os
+import sys
 import time
 
 from asgiref.sync import iscoroutinefunction, markcoroutinefunction
 
 import tokenring
 
-CLIENT = {"urls": os.environ["NODE"], "timeout": float(os.environ["TIMEOUT"])}
+CLIENT = {"urls": os.environ["NODE"], "timeout": float(os.environ["TIMEOUT"]), "on_failure": os.environ.get("POLICY", "allow")}
 EXPORTS = os.environ.get("LIMIT", "default")
 
 
@@ -18,6 +20,44 @@ def failed_login(status):
 
 def no_error(status):
     return status < 500
+
+
+def no_denial(status):
+    return status != 429
+
+
+def outer_check(request):
+    return tokenring.Check("quota,window", request.headers["X-User"]) if request.path.startswith(("/stacked", "/uncaught")) else tokenring.SKIP
+
+
+def inner_check(request):
+    return tokenring.Check(request.headers["X-Inner"], request.headers["X-User"], cost=int(request.headers["X-Cost"]))
+
+
+def stacked(app, kind):
+    """Puts layers of plain middleware around a framework."""
+    def deny_in_wsgi(environ, start_response):
+        start_response("402 Payment Required", [])
+        return []
+
+    async def deny_in_asgi(scope, receive, send):
+        await send({"type": "http.response.start", "status": 402})
+        await send({"type": "http.response.body"})
+
+    def only(path):
+        return lambda request: inner_check(request) if request.path == path else tokenring.SKIP
+
+    client, denied = (tokenring.Client(**CLIENT), deny_in_wsgi) if kind is tokenring.wsgi else (tokenring.AsyncClient(**CLIENT), deny_in_asgi)
+    app = kind.RateLimitMiddleware(app, client, choose=only("/stacked/soft"), denied=app)
+    app = kind.RateLimitMiddleware(app, client, choose=only("/stacked/custom"), denied=denied)
+    return kind.RateLimitMiddleware(app, client, choose=outer_check)
+
+
+def typed_key():
+    """Returns a key function whose annotation cannot be evaluated, as if its type were imported under TYPE_CHECKING."""
+    names, annotation = {}, "Request" if sys.version_info >= (3, 14) else "'Request'"
+    exec(f"def key(request: {annotation}): return request.headers.get('X-User')", names)
+    return names["key"]
 
 
 def work():
@@ -57,7 +97,10 @@ def flask_app():
     route("/fail", "quota", lambda: 1 / 0, counts=no_error)
     route("/", "large", lambda: "served")
     app.add_url_rule("/uncaught", "uncaught", lambda: client.slot("twenty", "uncaught", cost=21).__enter__())
-    return app
+    route("/stacked/plain", "tokens", limiter.limit(choose=inner_check)(lambda: ("", int(flask.request.headers["X-Status"]))), counts=no_denial)
+    app.add_url_rule("/stacked/soft", "soft", lambda: "served")
+    route("/download", "slots,quota", limiter.limit("one", key=typed_key())(lambda: work() and flask.send_file(__file__)))
+    return stacked(app, tokenring.wsgi)
 
 
 urlpatterns = []
@@ -79,8 +122,9 @@ def choose_in_django(request):
 
 
 def set_up_django(adapt):
+    import django
     from django.conf import settings
-    from django.http import HttpResponse
+    from django.http import FileResponse, HttpResponse, StreamingHttpResponse
     from django.urls import path
     from tokenring.django import limit
 
@@ -94,7 +138,27 @@ def set_up_django(adapt):
     def route(name, limit_name, view, **options):
         return path(name, limit(limit_name, key=lambda request: request.user, **options)(adapt(view)))
 
+    def in_two_slots(view):
+        return limit("slots,quota", key=typed_key())(limit("one", key=typed_key())(view))
+
+    def cyclic(request):
+        response = StreamingHttpResponse([work()])
+        response.itself = response  # as in Django REST framework
+        return response
+
+    async def idle(request):
+        open("working", "w").close()
+        await asyncio.sleep(3600 if django.VERSION >= (5,) else 0)  # earlier versions cancel nothing
+        return HttpResponse()
+
+    gc.disable()  # no slot may wait for a collection
     urlpatterns.extend([
+        route("stacked/plain", "tokens", limit(choose=inner_check)(lambda r: HttpResponse(status=int(r.headers["X-Status"]))), counts=no_denial),
+        path("stacked/soft", lambda request: HttpResponse()),
+        path("download", in_two_slots(lambda request: work() and FileResponse(open(__file__, "rb")))),
+        path("cyclic", in_two_slots(cyclic)),
+        path("thread", in_two_slots(adapt(lambda request: HttpResponse(work())))),
+        path("idle", in_two_slots(idle)),
         path("export", lambda request: HttpResponse()),
         route("work", "one", lambda request: HttpResponse(work())),
         route("login", "locking", lambda request: HttpResponse(status=200 if verify(request.headers["X-Password"]) else 401), counts=failed_login),
@@ -106,7 +170,7 @@ def set_up_django(adapt):
 def django_app():
     from django.core.wsgi import get_wsgi_application
     set_up_django(lambda view: view)
-    return get_wsgi_application()
+    return stacked(get_wsgi_application(), tokenring.wsgi)
 
 
 def django_asgi_app():
@@ -119,11 +183,12 @@ def django_asgi_app():
         return async_view
 
     set_up_django(as_async)
-    return get_asgi_application()
+    return stacked(get_asgi_application(), tokenring.asgi)
 
 
 def fastapi_app():
-    from fastapi import Depends, FastAPI, Header, HTTPException
+    import anyio
+    from fastapi import Depends, FastAPI, Header, HTTPException, Response
     from fastapi.middleware.cors import CORSMiddleware
     from tokenring.fastapi import Limiter
 
@@ -154,7 +219,41 @@ def fastapi_app():
     route("/login", "locking", login, counts=failed_login)
     route("/fail", "quota", lambda: 1 / 0, counts=no_error)
     route("/", "large", served)
-    return app
+
+    @app.get("/stacked/plain", dependencies=[Depends(limiter.limit("tokens", key=user, counts=no_denial))])
+    async def plain(x_status: int = Header(), result=Depends(limiter.limit(choose=inner_check))):
+        return Response(status_code=x_status)
+
+    async def thread():
+        await asyncio.to_thread(work)
+
+    async def idle():
+        open("working", "w").close()
+        await asyncio.sleep(3600)
+
+    app.add_api_route("/stacked/soft", served)
+    for path, handler in {"/download": work, "/thread": thread, "/idle": idle}.items():
+        app.add_api_route(path, handler, dependencies=[Depends(limiter.limit(limit, key=typed_key())) for limit in ("slots,quota", "one")])
+
+    async def cancelling(scope, receive, send):
+        """Cancels a request as an outer timeout does, but when its client leaves."""
+        async def left():
+            while (await receive())["type"] != "http.disconnect":
+                pass
+
+        if scope.get("query_string") == b"anyio":
+            async with anyio.create_task_group() as group:
+                group.start_soon(app, scope, receive, send)
+                await left()
+                group.cancel_scope.cancel()
+        elif scope.get("query_string") == b"asyncio":
+            task = asyncio.create_task(app(scope, receive, send))
+            await left()
+            task.cancel()
+        else:
+            await app(scope, receive, send)
+
+    return stacked(cancelling, tokenring.asgi)
 
 
 def fastapi_with_middleware():

@@ -17,6 +17,24 @@ const SKIP = Symbol.for("tokenring.skip");
 const CHOICE_FIELDS = ["limit", "key", "cost", "plan", "anchorDay", "dryRun", "maxWait"];
 const LIMIT_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 
+/** @type {WeakSet<Res>} the responses to requests that a check has refused, whose earlier checks refund their quotas */
+const refused = new WeakSet();
+
+/** The check of a request. */
+class RequestCall extends Call {
+  /** @param {ConstructorParameters<typeof Call>} args */
+  constructor(...args) {
+    super(...args);
+    /** Only quotas bill, and have a period. Rates and windows guard against floods, also of refused requests. */
+    this.refundsOnlyQuotas = false;
+  }
+
+  /** @param {(string | null | undefined)[]} periods null for a limit that gets no refund */
+  refundsOf(periods) {
+    return super.refundsOf(this.refundsOnlyQuotas ? periods.map((period) => period ?? null) : periods);
+  }
+}
+
 /**
  * @template {Req} In
  * @template {Res} Out
@@ -47,18 +65,30 @@ function rateLimit(options) {
     return true;
   }
 
-  /** @param {Result} result @param {number} status */
-  async function refundUnlessCounted(result, status) {
+  /** @param {number | undefined} status */
+  function isCounted(status) {
+    if (!counts || !status) return true;
     try {
-      const counted = /** @type {unknown} */ (counts?.(status));
+      const counted = /** @type {unknown} */ (counts(status));
       // A function that returns nothing would turn the limit off.
       if (typeof counted !== "boolean") throw wrongType("counts", "true or false as its result", counted);
-      if (counted) return;
+      return counted;
     } catch (error) { // in res.end, where it would replace the response
       const cause = error instanceof Error ? error : new Error(String(error));
-      return core.log.complain("the counts function has failed, so the request counts and is not refunded", cause);
+      core.log.complain("the counts function has failed, so the request counts and is not refunded", cause);
+      return true;
     }
-    return core.track(core.settlements.refundTakes(result));
+  }
+
+  /**
+   * Refunds what does not count.
+   * @param {Out} res @param {number | undefined} status @param {RequestCall} call @param {Result} result
+   */
+  async function refund(res, status, call, result) {
+    const counted = isCounted(status);
+    if (counted && !refused.has(res)) return;
+    call.refundsOnlyQuotas = counted;
+    await core.track(core.settlements.refundTakes(result));
   }
 
   /**
@@ -80,10 +110,14 @@ function rateLimit(options) {
     return proceed(req, res, next, call, outcome);
   }
 
-  /** @param {In} req @param {Out} res @param {(error?: unknown) => void} next @param {Call} call @param {import("./core").Outcome} outcome */
+  /**
+   * @param {In} req @param {Out} res @param {(error?: unknown) => void} next
+   * @param {RequestCall} call @param {import("./core").Outcome} outcome
+   */
   async function proceed(req, res, next, call, { decision, result }) {
     const hold = core.leases.hold(call, decision);
     if (decision.wait_ms && !call.mode.dry_run) await sleep(decision.wait_ms);
+    if (!result.allowed) refused.add(res);
     const left = decision.lease && (res.destroyed || req.socket.destroyed);
     if (left || res.headersSent) { // the latter as after a timeout of other middleware
       hold.release();
@@ -92,13 +126,18 @@ function rateLimit(options) {
     describe(req, res, result);
     if (result.allowed) {
       const ended = (/** @type {number | undefined} */ status) => {
-        core.returning(call, Promise.all([hold.release(), counts && status && refundUnlessCounted(result, status)]));
+        core.returning(call, Promise.all([hold.release(), refund(res, status, call, result)]));
       };
-      if (decision.lease || counts) followHandler(req, res, ended, hold.lapse);
+      const hasQuota = [result, ...result.results].some((part) => part.period);
+      if (decision.lease || counts || hasQuota) followHandler(req, res, ended, hold.lapse);
       return true;
     }
     if (denied) {
-      await denied(req, res, next);
+      await denied(req, res, (error) => {
+        const passes = !error || error === "route" || error === "router"; // a soft limit serves the request
+        if (passes) refused.delete(res);
+        next(error);
+      });
       return false;
     }
     const retry = result.retryAfterMs === null ? "" : `: try again in ${Math.max(Math.ceil(result.retryAfterMs / 1000), 1)} s`;
@@ -180,7 +219,7 @@ function callOf(returned, address) {
   const keyOf = (chosen) => (typeof chosen === "string" ? keyFor(chosen || address) : chosen ?? keyFor(address));
   const { limit = "default", key, maxWait = 0 } = choice, waitMs = Math.floor(Math.min(duration("maxWait", maxWait), LONGEST_WAIT));
   const keys = Array.isArray(key) ? key.map(keyOf) : keyOf(/** @type {import("../index").Key | null | undefined} */ (key));
-  return new Call({ ...choice, limit, key: keys }, waitMs > 0 ? { max_wait_ms: waitMs } : {});
+  return new RequestCall({ ...choice, limit, key: keys }, waitMs > 0 ? { max_wait_ms: waitMs } : {});
 }
 
 /** @param {Req} req @param {Res} res @param {import("../index").Result} result */
@@ -197,6 +236,7 @@ function describe(req, res, result) {
  * @param {Res} res @param {number} status @param {string} code @param {string} message @param {Record<string, string>} [more]
  */
 function refuse(res, status, code, message, more) {
+  refused.add(res);
   res.statusCode = status;
   for (const [name, value] of Object.entries({ "Content-Type": "application/json", "Cache-Control": "no-store", ...more })) res.setHeader(name, value);
   res.end(`${JSON.stringify({ error: { code, message } })}\n`);

@@ -8,12 +8,15 @@ import inspect
 import json
 import math
 import re
+import sys
 import time
 import weakref
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, MutableMapping, Sequence
+from contextvars import Context, ContextVar
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, Protocol, TypeVar, runtime_checkable
 
+from ._abandoned import outlast
 from ._async import AsyncClient
 from ._check import Call, Check, Key, Limits, Result, key_for
 from ._core import Core
@@ -23,6 +26,7 @@ from ._sync import Client
 from ._wait import LONGEST_WAIT
 
 RESULT = "tokenring.result"  # its name in the WSGI environ and the ASGI scope
+VERDICT = "tokenring.verdict"  # likewise
 LISTS = {"ratelimit", "ratelimit-policy"}  # headers to which each of several checks adds its limits
 _LIMIT_NAME = re.compile("[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 
@@ -59,6 +63,21 @@ class Refusal(Exception):
         self.status, self.message, self.extra = status, message, extra or {}
         self.body = json.dumps({"error": {"code": code, "message": message}}, separators=(",", ":")).encode() + b"\n"
         self.headers = {"Content-Type": "application/json", "Content-Length": str(len(self.body)), "Cache-Control": "no-store", **self.extra}
+
+
+@dataclass(slots=True)
+class Verdict:
+    """Whether the latest check has refused a request. All its checks share it, so that the earlier ones refund their quotas."""
+
+    refused: bool = False
+
+
+asgi_verdict: ContextVar[Verdict] = ContextVar(VERDICT)  # for Django and WSGI below ASGI middleware, whose environ lacks the scope
+
+
+def verdict_of(environ: MutableMapping[str, Any]) -> Verdict:
+    verdict: Verdict = environ.setdefault(VERDICT, asgi_verdict.get(Verdict()))
+    return verdict
 
 
 def denial(result: Result) -> Refusal:
@@ -111,10 +130,18 @@ class Rule:
         return replace(self.check, key=key)
 
 
+def signature(function: Callable[..., object]) -> inspect.Signature:
+    """Tolerates annotations whose types are imported only under TYPE_CHECKING."""
+    if sys.version_info >= (3, 14):
+        from annotationlib import Format
+        return inspect.signature(function, annotation_format=Format.FORWARDREF)
+    return inspect.signature(function)
+
+
 def accepts(function: Callable[..., object], arguments: int) -> bool:
     """Whether a function can be called with so many arguments."""
     try:
-        inspect.signature(function).bind(*range(arguments))
+        signature(function).bind(*range(arguments))
     except TypeError:
         return False
     except ValueError:  # some built-in functions have no signature
@@ -122,57 +149,89 @@ def accepts(function: Callable[..., object], arguments: int) -> bool:
     return True
 
 
+class _Bill:
+    """Decides once what a request's check refunds."""
+
+    def __init__(self, rule: Rule, verdict: Verdict, result: Result) -> None:
+        self._counts, self._verdict, self._result = rule.counts, verdict, result
+        self._open = result.allowed
+
+    def refund(self, core: Core, status: int) -> Steps[None] | None:
+        """Returns the refund that is due for a response, if any."""
+        if not self._open:
+            return None
+        self._open = False
+        counts = self._counts(status) if self._counts else True
+        if not isinstance(counts, bool):  # a function that returns nothing would turn the limit off
+            raise TypeError(f"counts returned {type(counts).__name__}: expected True or False")
+        if counts and not self._verdict.refused:
+            return None
+        if counts:  # Only quotas bill, and have a period. Rates and windows guard against floods, also of refused requests.
+            takes = self._result._unsettled
+            takes[:] = [take if take.period else replace(take, refundable=False) for take in takes]
+        return core.settlements.refund_takes(self._result)
+
+
 class Admission:
     """A request whose check has a result. Its handler runs if that allows it."""
 
-    def __init__(self, client: Client, rule: Rule, check: object, address: str) -> None:
+    def __init__(self, client: Client, rule: Rule, check: object, address: str, verdict: Verdict) -> None:
         """Checks the request, and raises Refusal if it gets an error."""
-        self._client, self._counts = client, rule.counts
+        self._client = client
         self.release: Callable[[], None] = lambda: None  # of the slots; it may be called twice
+        verdict.refused = True  # stays if the check raises
         call = _call(client._core, check, address)
         try:
             self.result, self.release = client._hold(call)
         except Error as error:
             self.result = _unchecked(client._core, call, error)
+        verdict.refused = not self.result.allowed
+        self._bill = _Bill(rule, verdict, self.result)
         if seconds := _delay(call, self.result):
             time.sleep(seconds)
 
     def responded(self, status: int) -> None:
-        """Refunds the check unless its response counts. Only the first call has an effect."""
-        counts, self._counts = self._counts, None
-        if counts:
-            self._client._run(_refund_unless(counts(status), self._client._core, self.result))
+        """Refunds what does not count. Only the first call has an effect."""
+        if refund := self._bill.refund(self._client._core, status):
+            self._client._run(refund)
+
+    def release_after(self, threads: list[Context]) -> None:
+        self._client._run(outlast(threads))
+        self.release()
 
 
 class AsyncAdmission:
-    """Admission for asyncio."""
+    """Admission for asyncio. Its refund and its release are tasks, which go on if the request is cancelled."""
 
-    def __init__(self, client: AsyncClient, rule: Rule, result: Result, release: Callable[[], Awaitable[None]]) -> None:
-        self._client, self._counts = client, rule.counts
-        self.result, self.release = result, release
+    def __init__(self, client: AsyncClient, bill: _Bill, result: Result, release: Callable[[], Awaitable[None]] | None) -> None:
+        self._client, self._bill, self._release = client, bill, release
+        self.result = result
 
     @classmethod
-    async def of(cls, client: AsyncClient, rule: Rule, check: object, address: str) -> AsyncAdmission:
+    async def of(cls, client: AsyncClient, rule: Rule, check: object, address: str, verdict: Verdict) -> AsyncAdmission:
+        verdict.refused = True  # stays if the check raises
         call = _call(client._core, check, address)
         try:
             result, release = await client._hold(call)
         except Error as error:
-            return cls(client, rule, _unchecked(client._core, call, error), lambda: asyncio.sleep(0))
+            result = _unchecked(client._core, call, error)
+        verdict.refused = not result.allowed
         if seconds := _delay(call, result):
             await asyncio.sleep(seconds)
-        return cls(client, rule, result, release)
+        return cls(client, _Bill(rule, verdict, result), result, release if result.lease else None)
 
-    async def responded(self, status: int) -> None:
-        counts, self._counts = self._counts, None
-        if counts:
-            await self._client._finish(self._client._run(_refund_unless(counts(status), self._client._core, self.result)))
+    def responded(self, status: int) -> asyncio.Task[None] | None:
+        refund = self._bill.refund(self._client._core, status)
+        return self._client._spawn(self._client._finish(self._client._run(refund))) if refund else None
 
+    def release_after(self, threads: list[Context]) -> asyncio.Task[None] | None:
+        """Only the first call has an effect."""
+        async def run(release: Callable[[], Awaitable[None]]) -> None:
+            await self._client._run(outlast(threads))
+            await release()
 
-def _refund_unless(counts: object, core: Core, result: Result) -> Steps[None]:
-    if not isinstance(counts, bool):  # a function that returns nothing would turn the limit off
-        raise TypeError(f"counts returned {type(counts).__name__}: expected True or False")
-    if not counts:
-        yield from core.settlements.refund_takes(result)
+        release, self._release = self._release, None
+        return self._client._spawn(run(release)) if release else None
 
 
 def _call(core: Core, check: object, address: str) -> Call:

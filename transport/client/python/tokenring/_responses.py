@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Iterable, MutableMapping
 from typing import Any
 
+from ._abandoned import abandoned_threads
 from ._async import AsyncClient
 from ._errors import RateLimited
-from ._guard import AsyncAdmission, Refusal, denial, headers_to_add
+from ._guard import VERDICT, AsyncAdmission, Refusal, Verdict, asgi_verdict, denial, headers_to_add
 
 # As in Starlette, so that its applications fit.
 Scope = MutableMapping[str, Any]
@@ -20,7 +22,8 @@ App = Callable[[Scope, Receive, Send], Awaitable[None]]
 class Admissions:
     """The checks of one request. It adds their headers to the response, refunds those that do not count, and releases their slots."""
 
-    def __init__(self, send: Send) -> None:
+    def __init__(self, scope: Scope, send: Send) -> None:
+        self.verdict: Verdict = scope.setdefault(VERDICT, Verdict())
         self._send = send
         self._all: list[AsyncAdmission] = []  # the innermost comes first
         self._started = False
@@ -30,16 +33,22 @@ class Admissions:
 
     async def run(self, app: App, scope: Scope, receive: Receive) -> None:
         """Runs the application. Its slots are held until its response is complete or it has returned, also if the client has left."""
+        outer = asgi_verdict.set(self.verdict)
         try:
             await app(scope, receive, self.send)
         except RateLimited as error:
             if self._started:
                 raise
             await refuse(denial(error.result), scope, self.send)
-        except Exception:
-            await self._responded(500)
+        except BaseException as error:
+            if threads := abandoned_threads(error):
+                for admission in self._all:
+                    admission.release_after(threads)  # the response to a timeout must not wait for them
+            if isinstance(error, Exception):
+                await self._responded(500)
             raise
         finally:
+            asgi_verdict.reset(outer)
             await self._release()
 
     async def send(self, message: Message) -> None:
@@ -52,19 +61,23 @@ class Admissions:
             message = {**message, "headers": headers}
         elif message["type"] == "websocket.accept":
             await self._responded(101)
+        elif message["type"].startswith("websocket.") and self.verdict.refused:
+            await self._responded(message.get("status", 403))
         elif message["type"] == "http.response.body" and not message.get("more_body"):
             await self._release()  # before the client can send its next request, and before background tasks run
         await self._send(message)
 
     async def _responded(self, status: int) -> None:
-        for admission in self._all:
-            if admission.result.allowed:
-                await admission.responded(status)
+        await _wait(admission.responded(status) for admission in self._all)
 
     async def _release(self) -> None:
-        for admission in self._all:
-            if admission.result.lease:
-                await admission.release()
+        await _wait(admission.release_after([]) for admission in self._all)
+
+
+async def _wait(tasks: Iterable[asyncio.Task[None] | None]) -> None:
+    """Starts all tasks before it waits, since anyio cancels each await of a cancelled request."""
+    if started := [task for task in tasks if task]:
+        await asyncio.wait(started)
 
 
 def _encode(headers: Iterable[tuple[str, str]]) -> list[tuple[bytes, bytes]]:
@@ -72,6 +85,7 @@ def _encode(headers: Iterable[tuple[str, str]]) -> list[tuple[bytes, bytes]]:
 
 
 async def refuse(refusal: Refusal, scope: Scope, send: Send) -> None:
+    scope[VERDICT].refused = True
     if scope["type"] == "websocket":
         return await send({"type": "websocket.close", "code": 1013})  # "try again later"; the handshake gets a 403
     await send({"type": "http.response.start", "status": refusal.status, "headers": _encode(refusal.headers.items())})

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any, Protocol
 
 from ._check import Costs, Limits, Result
-from ._guard import LISTS, SKIP, Admission, Counts, Rule, accepts, headers_to_add
+from ._guard import LISTS, SKIP, Admission, Counts, Rule, Verdict, accepts, headers_to_add
 from ._sync import Client
 
 
@@ -20,10 +20,10 @@ class ViewRule(Rule):
         super().__init__(limit, choose=choose, counts=counts, key=key, cost=cost)
         self._choose, self._key = _taking_the_request("choose", choose), _taking_the_request("key", key)
 
-    def admit(self, client: Client, request: object, address: str) -> Admission | None:
+    def admit(self, client: Client, request: object, address: str, verdict: Verdict) -> Admission | None:
         """Checks a request, unless choose skips it. It raises Refusal if the request gets an error."""
         check = self._choose(request) if self._choose else self.with_key(self._key(request) if self._key else None)
-        return None if check is SKIP else Admission(client, self, check, address)
+        return None if check is SKIP else Admission(client, self, check, address, verdict)
 
 
 def _taking_the_request(name: str, function: Callable[..., Any] | None) -> Callable[[object], Any] | None:

@@ -10,7 +10,7 @@ from ._address import Proxies
 from ._async import AsyncClient
 from ._check import Check, Limits
 from ._errors import Error
-from ._guard import RESULT, SKIP, AsyncAdmission, Counts, Refusal, Request, Rule, Skip, StandIn, denial, expect_client
+from ._guard import RESULT, SKIP, VERDICT, AsyncAdmission, Counts, Refusal, Request, Rule, Skip, StandIn, denial, expect_client
 from ._requests import asgi_request
 from ._responses import Admissions, closing_at_shutdown, refuse
 from ._responses import App as App, Message as Message, Receive as Receive, Scope as Scope, Send as Send  # noqa: F401
@@ -52,7 +52,7 @@ class RateLimitMiddleware:
             return await self._app(scope, receive, closing_at_shutdown(self._client, send))
         if scope["type"] not in ("http", "websocket"):
             return await self._app(scope, receive, send)
-        admissions = Admissions(send)
+        admissions = Admissions(scope, send)
         try:
             admission = await self._admit(scope)
         except Refusal as refusal:
@@ -63,6 +63,7 @@ class RateLimitMiddleware:
         if admission is None or admission.result.allowed:
             await admissions.run(self._app, scope, receive)
         elif self._denied and scope["type"] == "http":
+            admissions.verdict.refused = self._denied is not self._app  # a soft limit serves the request
             await self._denied(scope, receive, admissions.send)
         else:
             await refuse(denial(admission.result), scope, send)
@@ -72,7 +73,7 @@ class RateLimitMiddleware:
         check = self._choose(request) if self._choose else self._rule.check
         if inspect.isawaitable(check):
             check = await check
-        return None if check is SKIP else await AsyncAdmission.of(self._client, self._rule, check, request.address)
+        return None if check is SKIP else await AsyncAdmission.of(self._client, self._rule, check, request.address, scope[VERDICT])
 
 
 def _is_built_lazily() -> bool:

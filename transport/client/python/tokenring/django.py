@@ -10,23 +10,29 @@ The setting may also have trusted_proxies and client_ip_header, and for RateLimi
 
 from __future__ import annotations
 
+import asyncio
 import inspect
+import sys
+import threading
 import weakref
 from collections.abc import Awaitable, Callable
+from contextvars import Context
 from functools import cache, partial, wraps
 from typing import Any, TypeVar, cast
 
+import django
 from asgiref.sync import iscoroutinefunction, markcoroutinefunction, sync_to_async
 from django.conf import settings
 from django.core.exceptions import BadRequest, ImproperlyConfigured, PermissionDenied
-from django.core.signals import got_request_exception, setting_changed
+from django.core.signals import got_request_exception, request_finished, setting_changed
 from django.http import Http404, HttpRequest, HttpResponse
 from django.utils.module_loading import import_string
 
+from ._abandoned import abandoned_threads
 from ._address import Proxies
 from ._check import Costs, Limits
 from ._errors import Error, RateLimited
-from ._guard import RESULT, Admission, Counts, Refusal, denial, expect_client
+from ._guard import RESULT, Admission, Counts, Refusal, denial, expect_client, verdict_of
 from ._requests import wsgi_address
 from ._sync import Client
 from ._views import ViewRule, add_headers
@@ -36,6 +42,8 @@ __all__ = ["RateLimitMiddleware", "address", "limit"]
 _FAILED = "tokenring.failed"  # its name in request.META: the checks of views that have raised an exception, or whose template may
 _OF_THE_RULE = ("limit", "key", "cost", "choose", "counts")
 _NAMES = ("client", "trusted_proxies", "client_ip_header", *_OF_THE_RULE)
+
+_thread = threading.local()  # its `releases` are due at the end of the request to which Django has given the thread
 
 View = TypeVar("View", bound=Callable[..., Any])
 
@@ -77,6 +85,8 @@ def limit(
     key gets the request and returns the key, or one for each limit, where None stands for the client's address. choose instead returns a
     whole Check, or SKIP. counts gets the status of the response, and the check is refunded if it returns False. The view finds the Result
     in request.META["tokenring.result"]. A denial gets 429, also an uncaught one. A slot is held until the response is complete.
+
+    On a LoginView, a limit that does not count successful logins does not check requests for the form either.
     """
     rule = ViewRule(limit, key=key, cost=cost, choose=choose, counts=counts)
 
@@ -118,7 +128,7 @@ class RateLimitMiddleware:
         return visit.serve_async(respond) if self._is_async else visit.serve(respond)
 
     def process_exception(self, request: HttpRequest, error: Exception) -> HttpResponse | None:
-        return _respond(denial(error.result)) if isinstance(error, RateLimited) else None
+        return _respond(denial(error.result), request) if isinstance(error, RateLimited) else None
 
 
 class _Visit:
@@ -127,6 +137,7 @@ class _Visit:
     def __init__(self, rule: ViewRule, request: HttpRequest) -> None:
         self._rule, self._request = rule, request
         self._admission: Admission | None = None
+        self._abandoned = False
 
     def serve(self, view: Callable[[], HttpResponse]) -> HttpResponse:
         try:
@@ -139,15 +150,30 @@ class _Visit:
     async def serve_async(self, view: Callable[[], Awaitable[HttpResponse]]) -> HttpResponse:
         """The client blocks, and so may the functions of the rule, so they run in Django's thread for the request."""
         try:
-            await sync_to_async(self._admit)()
-            response = await view()
-        except BaseException as error:
-            response = await sync_to_async(self._failed)(error)
-        return await sync_to_async(self._finish)(response)
+            try:
+                await sync_to_async(self._admit)()
+                response = await view()
+            except Exception as error:
+                response = await sync_to_async(self._failed)(error)
+            return await sync_to_async(self._finish)(response)
+        except asyncio.CancelledError as error:  # as by Django 5, when the client leaves
+            self._abandon(abandoned_threads(error))
+            raise
+
+    def _abandon(self, threads: list[Context]) -> None:
+        """Releases the slots when the view's threads have ended, and does not block."""
+        self._abandoned = True
+        if self._admission and self._admission.result.lease:
+            threading.Thread(target=self._admission.release_after, args=[threads], name="tokenring-release").start()
 
     def _admit(self) -> None:
-        self._admission = self._rule.admit(_setting().client, self._request, address(self._request))
+        counts = self._rule.counts
+        if counts and _shows_login_form(self._request) and counts(302) is False:
+            return  # the form has the status of a failed login, so counts cannot tell them apart
+        self._admission = self._rule.admit(_setting().client, self._request, address(self._request), verdict_of(self._request.META))
         if self._admission:
+            if self._abandoned:  # during the check
+                self._admission.release()
             result = self._request.META[RESULT] = self._admission.result
             if not result.allowed:
                 raise RateLimited(result)
@@ -155,7 +181,7 @@ class _Visit:
     def _failed(self, error: BaseException) -> HttpResponse:
         """Returns the response to a denial or a refusal, and raises any other error."""
         if isinstance(error, (RateLimited, Refusal)):
-            return _respond(error if isinstance(error, Refusal) else denial(error.result))
+            return _respond(error if isinstance(error, Refusal) else denial(error.result), self._request)
         if admission := self._admission:
             admission.release()
             if status := _status_of(error):
@@ -170,21 +196,29 @@ class _Visit:
             return response
         if not getattr(response, "is_rendered", True):  # a template runs the queries of its view, and may fail
             self._request.META.setdefault(_FAILED, []).append(admission)
-            weakref.finalize(response, admission.release)  # if other middleware drops the response
+            _release_if_dropped(self._request, response, admission.release)
             response.add_post_render_callback(self._finish)
             return response
         try:
             add_headers(admission.result, response.headers)
-            if admission.result.allowed:
-                admission.responded(response.status_code)
+            admission.responded(response.status_code)
         except BaseException:
             admission.release()
             raise
         if response.streaming and admission.result.lease:
-            _release_at_close(response, admission.release)
+            _release_if_dropped(self._request, response, admission.release)
+            response._resource_closers.append(admission.release)  # wrapping close would make a reference cycle
         else:
             admission.release()
         return response
+
+
+def _shows_login_form(request: HttpRequest) -> bool:
+    views = sys.modules.get("django.contrib.auth.views")  # importing it needs the application django.contrib.auth
+    route = getattr(request, "resolver_match", None)
+    if views is None or route is None:
+        return False
+    return request.method in ("GET", "HEAD", "OPTIONS") and issubclass(getattr(route.func, "view_class", object), views.LoginView)
 
 
 def _status_of(error: BaseException) -> int | None:
@@ -195,20 +229,25 @@ def _status_of(error: BaseException) -> int | None:
     return declared if isinstance(declared, int) and declared not in (401, 403) else None
 
 
-def _respond(refusal: Refusal) -> HttpResponse:
+def _respond(refusal: Refusal, request: HttpRequest) -> HttpResponse:
+    verdict_of(request.META).refused = True
     return HttpResponse(refusal.body, status=refusal.status, headers=refusal.headers)
 
 
-def _release_at_close(response: HttpResponse, release: Callable[[], None]) -> None:
-    close, release_once = response.close, weakref.finalize(response, release)  # also if other middleware drops the response
+def _release_if_dropped(request: HttpRequest, response: HttpResponse, release: Callable[[], None]) -> None:
+    """Other middleware may drop a response without closing it, and so does ASGI if the request is cancelled."""
+    weakref.finalize(response, release)
+    if not hasattr(request, "scope"):
+        return
+    if file := getattr(response, "file_to_stream", None):  # its iterator refers to the response, which would wait for a garbage collection
+        response.streaming_content = iter(partial(file.read, response.block_size), b"")
+    if django.VERSION >= (5,):  # earlier versions cancel nothing, and some share the thread among requests
+        vars(_thread).setdefault("releases", []).append(release)
 
-    def close_and_release() -> None:
-        try:
-            close()
-        finally:
-            release_once()
 
-    response.close = close_and_release
+def _request_finished(**kwargs: object) -> None:
+    for release in vars(_thread).pop("releases", ()):
+        release()
 
 
 def _request_failed(request: HttpRequest | None = None, **kwargs: object) -> None:
@@ -218,4 +257,5 @@ def _request_failed(request: HttpRequest | None = None, **kwargs: object) -> Non
 
 
 got_request_exception.connect(_request_failed)
+request_finished.connect(_request_finished)
 setting_changed.connect(lambda **kwargs: _setting.cache_clear(), weak=False)

@@ -17,7 +17,7 @@ from ._address import Proxies
 from ._async import AsyncClient
 from ._check import Costs, Limits, Result
 from ._errors import RateLimited
-from ._guard import RESULT, SKIP, AsyncAdmission, Counts, Refusal, Rule, StandIn, denial, expect_client
+from ._guard import RESULT, SKIP, VERDICT, AsyncAdmission, Counts, Refusal, Rule, StandIn, denial, expect_client, signature
 from ._requests import asgi_address
 from ._responses import Admissions, App, Receive, Scope, Send, closing_at_shutdown, refuse
 
@@ -73,7 +73,7 @@ class Limiter:
             if check is SKIP:
                 return None
             try:
-                admission = await AsyncAdmission.of(self._async_client(), rule, check, self.address(connection))
+                admission = await AsyncAdmission.of(self._async_client(), rule, check, self.address(connection), admissions.verdict)
             except Refusal as refusal:
                 raise _Refused(refusal) from None
             admissions.add(admission)
@@ -117,8 +117,18 @@ def _as_dependency(function: Callable[..., Any] | None) -> Callable[..., Any]:
 
 
 def _takes_only_the_request(function: Callable[..., Any]) -> bool:
-    parameters = list(inspect.signature(function).parameters.values())
-    return len(parameters) == 1 and parameters[0].annotation is parameters[0].default is inspect.Parameter.empty
+    parameters = list(signature(function).parameters.values())
+    if len(parameters) != 1 or parameters[0].default is not inspect.Parameter.empty:
+        return False
+    annotation = parameters[0].annotation
+    return annotation is inspect.Parameter.empty or _is_unresolved_request(annotation, function)
+
+
+def _is_unresolved_request(annotation: object, function: Callable[..., Any]) -> bool:
+    """Whether it names a request's type that is imported only under TYPE_CHECKING. FastAPI would read that argument from the query too."""
+    names = str(getattr(annotation, "__forward_arg__", annotation)).split(".")
+    known = getattr(inspect.unwrap(function), "__globals__", names)
+    return names[-1] in ("Request", "HTTPConnection", "WebSocket") and names[0] not in known
 
 
 class _Follower:
@@ -130,7 +140,7 @@ class _Follower:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] == "lifespan":
             return await self._app(scope, receive, closing_at_shutdown(self._limiter._async_client(), send))
-        admissions = scope[_ADMISSIONS] = Admissions(send)
+        admissions = scope[_ADMISSIONS] = Admissions(scope, send)
         await admissions.run(self._app, scope, receive)
 
 
@@ -139,4 +149,5 @@ async def _respond(connection: HTTPConnection, error: Exception) -> Any:
     refusal = denial(error.result) if isinstance(error, RateLimited) else error.refusal
     if connection.scope["type"] == "websocket":
         return await refuse(refusal, connection.scope, connection.scope[_ADMISSIONS].send)
+    connection.scope[VERDICT].refused = True
     return Response(refusal.body, refusal.status, refusal.headers)

@@ -21,7 +21,7 @@ from werkzeug.exceptions import HTTPException
 from ._address import Proxies
 from ._check import Costs, Limits, Result
 from ._errors import RateLimited, log
-from ._guard import RESULT, Admission, Counts, HeldBody, Refusal, StandIn, denial, expect_client
+from ._guard import RESULT, Admission, Counts, HeldBody, Refusal, StandIn, denial, expect_client, verdict_of
 from ._requests import wsgi_address
 from ._sync import Client
 from ._views import ViewRule, add_headers
@@ -103,13 +103,15 @@ class Limiter:
     ) -> None:
         """Checks each request of an application or a blueprint, except the CORS preflights that Flask answers without a view.
 
+        Files of a static folder are not checked either, unless there is a choose, which then decides.
         It runs after the before_request functions that are registered so far. The other arguments are those of limit.
         """
         rule = ViewRule(limit, key=key, cost=cost, choose=choose, counts=counts)
 
         def admit() -> None:
             automatic = flask.request.method == "OPTIONS" and getattr(flask.request.url_rule, "provide_automatic_options", False)
-            if not automatic:
+            exempt = automatic or (choose is None and _is_static_file())
+            if not exempt:
                 self._admit(rule)
 
         routes.before_request(admit)
@@ -119,7 +121,7 @@ class Limiter:
             raise RuntimeError("the Limiter does not know this application: expected Limiter(client, app) or limiter.init_app(app)")
         request = flask.request
         try:
-            admission = rule.admit(expect_client(self.client, Client), request, self.address(request))
+            admission = rule.admit(expect_client(self.client, Client), request, self.address(request), verdict_of(request.environ))
         except Refusal as refusal:
             raise _Refused(refusal) from None
         if admission:
@@ -153,7 +155,13 @@ class _Denied(RateLimited, _Refused):
         self.result = result
 
 
+def _is_static_file() -> bool:
+    blueprint, _, view = (flask.request.endpoint or "").rpartition(".")
+    return view == "static" and flask.current_app.blueprints.get(blueprint, flask.current_app).has_static_folder
+
+
 def _respond(refusal: Refusal) -> flask.Response:
+    verdict_of(flask.request.environ).refused = True
     return flask.Response(refusal.body, refusal.status, refusal.headers)
 
 
@@ -161,8 +169,7 @@ def _finish(response: flask.Response) -> flask.Response:
     admissions: list[Admission] = flask.request.environ.get(_ADMISSIONS, [])
     for admission in admissions:
         add_headers(admission.result, response.headers)
-        if admission.result.allowed:
-            admission.responded(response.status_code)
+        admission.responded(response.status_code)
     flask.request.environ.pop(_ADMISSIONS, None)
     generates = response.is_streamed and (inspect.isgenerator(response.response) or response.content_length is None)  # unlike a file
     if generates and any(admission.result.lease for admission in admissions):
@@ -177,7 +184,7 @@ def _tear_down(error: BaseException | None) -> None:
     admissions: list[Admission] = flask.request.environ.pop(_ADMISSIONS, [])
     _release(admissions)
     for admission in admissions:
-        if admission.result.allowed and isinstance(error, Exception):
+        if isinstance(error, Exception):
             admission.responded(500)
 
 

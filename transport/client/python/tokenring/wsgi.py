@@ -11,6 +11,7 @@ from ._address import Proxies
 from ._check import Check, Limits
 from ._errors import RateLimited
 from ._guard import RESULT, SKIP, Admission, Counts, HeldBody, Refusal, Request, Rule, Skip, StandIn, denial, expect_client, headers_to_add
+from ._guard import verdict_of
 from ._requests import wsgi_request
 from ._sync import Client
 
@@ -49,18 +50,19 @@ class RateLimitMiddleware:
         check = self._choose(request) if self._choose else self._rule.check
         if check is SKIP:
             return self._run_app(environ, start_response)
+        verdict = verdict_of(environ)
         try:
-            admission = Admission(self._client, self._rule, check, request.address)
+            admission = Admission(self._client, self._rule, check, request.address, verdict)
         except Refusal as refusal:
             return _refuse(refusal, environ, start_response)
         result = environ[RESULT] = admission.result
 
         def start(status: str, headers: list[tuple[str, str]], exc_info: OptExcInfo | None = None) -> Callable[[bytes], object]:
-            if result.allowed:
-                admission.responded(int(status[:3]))
+            admission.responded(int(status[:3]))
             return start_response(status, [*headers, *headers_to_add(result, headers)], exc_info)
 
         if not result.allowed:
+            verdict.refused = self._denied != self._app  # a soft limit serves the request
             return (self._denied or partial(_refuse, denial(result)))(environ, start)
         try:
             body = self._run_app(environ, start)
@@ -88,5 +90,6 @@ class RateLimitMiddleware:
 
 
 def _refuse(refusal: Refusal, environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
+    verdict_of(environ).refused = True
     start_response(f"{refusal.status} {HTTPStatus(refusal.status).phrase}", list(refusal.headers.items()))
     return [] if environ["REQUEST_METHOD"] == "HEAD" else [refusal.body]

@@ -1,0 +1,67 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+)
+
+// An admission is a request whose handler may run.
+type admission struct {
+	client  *Client
+	check   *Check
+	answer  *Answer
+	release func()      // has to be called when the handler has ended
+	outer   *admission  // the request's previous check of a quota
+	refused atomic.Bool // by a later check
+}
+
+// admissionKey is the context key of a request's latest check of a quota.
+type admissionKey struct{}
+
+func admissionIn(ctx context.Context) *admission {
+	a, _ := ctx.Value(admissionKey{}).(*admission)
+	return a
+}
+
+// hasQuota reports whether a later check's refusal would cause a refund.
+func (a *admission) hasQuota() bool {
+	return isQuota(*a.answer) || slices.ContainsFunc(a.answer.Results(), isQuota)
+}
+
+func isQuota(a Answer) bool { return a.Period != "" }
+
+// attach returns the context for the handler, in which later checks find this one.
+func (a *admission) attach(ctx context.Context) context.Context {
+	a.outer = admissionIn(ctx)
+	return context.WithValue(ctx, admissionKey{}, a)
+}
+
+// noteRefusal makes the earlier checks of a request refund their quotas.
+func noteRefusal(ctx context.Context) {
+	for a := admissionIn(ctx); a != nil; a = a.outer {
+		a.refused.Store(true)
+	}
+}
+
+// responded refunds what does not count. It must be called at most once.
+func (a *admission) responded(counts bool) {
+	switch {
+	case !counts:
+		a.client.refund(a.check, a.answer)
+	case a.refused.Load():
+		a.client.refund(a.onlyQuotas(), a.answer)
+	}
+}
+
+// onlyQuotas returns the check with only the costs that bill. Rates and windows guard against floods, also of refused requests.
+func (a *admission) onlyQuotas() *Check {
+	quotas := *a.check
+	quotas.Cost, quotas.Costs = 0, make([]int64, a.check.size())
+	for i, part := range a.check.partsOf(a.answer) {
+		if isQuota(part) {
+			quotas.Costs[i] = a.check.costAt(i)
+		}
+	}
+	return &quotas
+}

@@ -1,0 +1,54 @@
+package client_test
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"testing/synctest"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/tokenring/tokenring/transport/client"
+)
+
+type idleStream struct{ grpc.ServerStream }
+
+func (idleStream) Context() context.Context    { return context.Background() }
+func (idleStream) SetHeader(metadata.MD) error { return nil }
+
+func TestStackedInterceptorsBillNoDenial(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, port := nodeWith(t, saasLimits)
+		c := client.NewLocal(port, client.Config{})
+		for key, counts := range map[string]func(codes.Code) bool{"all": nil, "ok": func(code codes.Code) bool { return code == codes.OK }} {
+			choose := func(_ context.Context, _ string, check *client.Check) bool { check.Key = key; return true }
+			outer, inner := client.GRPCConfig{Limit: "monthly", Choose: choose, Counts: counts}, client.GRPCConfig{Limit: "hourly", Choose: choose}
+			for range 3 { // the last call of each kind is denied
+				_, _ = c.UnaryInterceptor(outer)(t.Context(), nil, &grpc.UnaryServerInfo{}, func(ctx context.Context, _ any) (any, error) {
+					return c.UnaryInterceptor(inner)(ctx, nil, &grpc.UnaryServerInfo{}, func(context.Context, any) (any, error) { return nil, nil })
+				})
+				_ = c.StreamInterceptor(outer)(nil, idleStream{}, &grpc.StreamServerInfo{}, func(_ any, stream grpc.ServerStream) error {
+					return c.StreamInterceptor(inner)(nil, stream, &grpc.StreamServerInfo{}, func(any, grpc.ServerStream) error { return nil })
+				})
+			}
+			if a, err := c.Check(t.Context(), client.Check{Limit: "monthly", Key: key, Look: true}); err != nil || a.Used != 4 {
+				t.Errorf("counting %s: %d calls are billed, expected the 4 that were served: %v", key, a.Used, err)
+			}
+		}
+	})
+}
+
+func TestOuterMiddlewareSeesTheRouteBelowAQuota(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, port := nodeWith(t, saasLimits)
+		routes, r := http.NewServeMux(), httptest.NewRequest("GET", "/orders/1", nil)
+		routes.HandleFunc("/orders/{id}", func(http.ResponseWriter, *http.Request) {})
+		client.NewLocal(port, client.Config{}).Middleware(client.HTTPConfig{Limit: "monthly"})(routes).ServeHTTP(httptest.NewRecorder(), r)
+		if r.Pattern != "/orders/{id}" {
+			t.Errorf("the pattern is %q", r.Pattern)
+		}
+	})
+}
