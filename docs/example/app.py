@@ -28,7 +28,7 @@ def current_customer() -> Customer:
 
 
 @app.get("/hello")
-@limiter.limit(choose=lambda: check_for(api_key()), counts=lambda status: status < 500)  # our own errors are not billed
+@limiter.limit(choose=lambda: check_for(api_key()), counts=lambda status: status < 500 and status != 429)  # errors and denials are not billed
 def hello() -> ResponseReturnValue:
     return f"Hello, {current_customer().name}\n"
 

@@ -13,7 +13,8 @@ function choose(req) {
 
 const client = new Client({ urls: ["http://127.0.0.1:8080"], onFailure: "deny" }); // without a node, a request could not be billed
 const app = express();
-app.use(rateLimit({ client, choose, counts: (status) => status < 500 })); // our own errors are not billed
+app.get("/health", (req, res) => res.send("OK")); // above the limit, so it is not checked
+app.use(rateLimit({ client, choose, counts: (status) => status < 500 && status !== 429 })); // errors and denials are not billed
 app.use((req, res, next) => (customers.has(req.get("X-Api-Key")) ? next() : res.status(401).send("Unknown API key")));
 app.get("/hello", (req, res) => res.send("Hello"));
 app.listen(3000, "127.0.0.1");

@@ -14,7 +14,7 @@ def authenticate(x_api_key: str = Header("")) -> None:
 limiter = Limiter(AsyncClient(["http://127.0.0.1:8080"], on_failure="deny"))  # without a node, a request could not be billed
 by_plan = limiter.limit(
     choose=lambda request: check_for(request.headers.get("X-Api-Key", "")),
-    counts=lambda status: status < 500 and status != 429,  # neither our own errors nor the denials of a second limit are billed
+    counts=lambda status: status < 500 and status != 429,  # errors and denials are not billed
 )
 app = FastAPI(dependencies=[Depends(by_plan), Depends(authenticate)])
 limiter.init_app(app)

@@ -21,10 +21,11 @@ async function complete(prompt) {
     const response = await fetch(`https://vendor.example/complete?max_tokens=${MAX_TOKENS}`, request);
     const text = await response.text();
     if (response.ok) return text;
-    if (response.status !== 429) throw new Error(`the vendor responded with ${response.status}`);
+    const asksToWait = response.status === 429 || (response.status === 503 && response.headers.has("Retry-After"));
+    if (!asksToWait) throw new Error(`the vendor responded with ${response.status}`);
     await limiter.pause({ limit: "tokens", key: "vendor", headers: response.headers });
   }
-  throw new Error(`the vendor responded with 429 to ${ATTEMPTS} attempts`);
+  throw new Error(`the vendor refused ${ATTEMPTS} attempts`);
 }
 
 /** @param {string} path */

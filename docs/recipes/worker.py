@@ -25,10 +25,11 @@ def complete(prompt: bytes) -> str:
                 return str(response.read(), "utf-8")
         except HTTPError as error:
             error.close()
-            if error.code != 429:
+            asks_to_wait = error.code == 429 or (error.code == 503 and "Retry-After" in error.headers)
+            if not asks_to_wait:
                 raise
             limiter.pause("tokens", "vendor", error.headers)
-    raise RuntimeError(f"the vendor responded with 429 to {ATTEMPTS} attempts")
+    raise RuntimeError(f"the vendor refused {ATTEMPTS} attempts")
 
 
 def work(path: str) -> None:

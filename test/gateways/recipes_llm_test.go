@@ -21,6 +21,8 @@ def call(estimate, generate):
         outcome = within_budget("ada", estimate, generate)
     except RateLimited as denial:
         outcome = denial.result.limit
+    except SystemExit:  # as when a server ends a request
+        outcome = "cancelled"
     except ZeroDivisionError:
         outcome = "failed"
     requests, tokens, slots = limiter.check(["llm-requests", "llm-tokens", "llm-slots"], "ada", cost=0).results
@@ -30,7 +32,8 @@ def call(estimate, generate):
 call(500, lambda: ("exact", 500))
 call(500, lambda: ("less", 200))
 call(500, lambda: ("more", 840))
-call(60, lambda: 1 / 0)
+call(40, lambda: 1 / 0)
+call(20, exit)
 call(99000, lambda: ("too large", 1))
 call(100, lambda: call(100, lambda: call(100, lambda: ("third", 100))))
 call(200, lambda: ("overage", 100000))
@@ -47,7 +50,8 @@ async function call(estimate, generate) {
 await call(500, () => ["exact", 500]);
 await call(500, () => ["less", 200]);
 await call(500, () => ["more", 840]);
-await call(60, () => Promise.reject(new Error("failed")));
+await call(40, () => Promise.reject(new Error("failed")));
+await call(20, () => AbortSignal.abort(new Error("cancelled")).throwIfAborted());
 await call(99000, () => ["too large", 1]);
 await call(100, () => call(100, () => call(100, () => ["third", 100])));
 await call(200, () => ["overage", 100000]);
@@ -65,13 +69,14 @@ func llmBudget(t *testing.T, p packages.Project) {
 	const want = `exact 1 500 2
 less 2 700 2
 more 3 1540 2
-failed 4 1600 2
-llm-tokens 4 1600 2
-llm-slots 6 1800 0
-llm-slots 6 1800 1
-llm-slots 6 1800 2
-overage 7 101800 2
-llm-tokens 7 101800 2
+failed 4 1580 2
+cancelled 5 1600 2
+llm-tokens 5 1600 2
+llm-slots 7 1800 0
+llm-slots 7 1800 1
+llm-slots 7 1800 2
+overage 8 101800 2
+llm-tokens 8 101800 2
 `
 	for _, command := range []string{"python3 calls.py", "node budget.mjs"} {
 		if got := string(term.run(t, command+" 2>&1")); got != want {

@@ -56,6 +56,9 @@ func login(t *testing.T, p packages.Project) {
 		addr = term.serve(t, command, expressBefore+express+expressAfter)
 		user, from := []string{"bob", "alice"}[i], func(host int) string { return fmt.Sprintf("127.0.%d.%d", 42+i, host) }
 
+		for range 21 {
+			sendRaw(t, from(1), addr, "GET /login") // which is no attempt
+		}
 		var story []string
 		for _, password := range strings.Fields(strings.Repeat("right ", 21) + "a b c d right e right") {
 			story = append(story, attempt(addr, from(1), user, password))
@@ -91,5 +94,13 @@ func login(t *testing.T, p packages.Project) {
 	}
 	if got := attempt(addr, "127.0.44.1", "alice", "right"); got != "in" {
 		t.Errorf("after the unlock: %s", got)
+	}
+	for range 6 {
+		attempt(addr, "127.0.44.1", "alice", "guess")
+	}
+	method, path, _ := strings.Cut(inlineCode(t, "recipes.md", "DELETE /v1/keys"), " ")
+	term.node.Operate(method, path, "")
+	if got := attempt(addr, "127.0.44.1", "alice", "right"); got != "in" {
+		t.Errorf("after the emailed link: %s", got)
 	}
 }

@@ -72,8 +72,13 @@ func (term terminal) serve(t *testing.T, command, express string) string {
 	addr := harness.FreeAddr(t)
 	_, port, _ := net.SplitHostPort(addr)
 	term.saveProgram(t, "app.cjs", replaced(t, express, "3000", port))
-	args := append(append([]string{"-C", term.dir}, term.env...), strings.Fields(strings.Replace(command, "3000", port, 1))...)
+	term.start(t, strings.Replace(command, "3000", port, 1), addr)
+	return addr
+}
+
+// start runs a service until the test ends, and waits until it listens.
+func (term terminal) start(t *testing.T, command, addr string) {
+	args := append(append([]string{"-C", term.dir}, term.env...), strings.Fields(command)...)
 	run(t, t.TempDir(), "env", args)
 	waitListening(t, command, addr)
-	return addr
 }

@@ -103,7 +103,7 @@ func routeOfTheREADME(t *testing.T, p packages.Project) {
 	blocks := pageBlocks(t, "../README.md")["Limit a route"]
 	term := projectTerminal(t, p, replaced(t, blocks[0], "100/m", "1/h"))
 	route := replaced(t, replaced(t, blocks[2], otherNodes, ""), "Client(nodes", "Client(nodes, timeout=60")
-	term.save(t, "readme.py", "import flask\napp = flask.Flask('app')\n"+route+
+	term.save(t, "readme.py", route+
 		"replies = [app.test_client().get('/search') for _ in range(21)]\nprint(*(r.status_code for r in replies), 'Retry-After' in replies[-1].headers)")
 	if got := string(term.run(t, "python3 readme.py 2>&1")); got != strings.Repeat("200 ", 20)+"429 True\n" {
 		t.Errorf("the route gave %q", got)

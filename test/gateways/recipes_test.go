@@ -66,6 +66,17 @@ func program(t *testing.T, name string) string {
 	return readDoc(t, "recipes/"+name)
 }
 
+// inlineCode returns the first code span of a page that begins with a text.
+func inlineCode(t *testing.T, page, start string) string {
+	t.Helper()
+	_, rest, found := strings.Cut(readDoc(t, page), "`"+start)
+	if !found {
+		t.Fatalf("docs/%s has no code that begins with %q", page, start)
+	}
+	rest, _, _ = strings.Cut(rest, "`")
+	return start + rest
+}
+
 // replaced returns an example with a change, and ends the test if the example no longer has the text to change.
 func replaced(t *testing.T, example, from, to string) string {
 	t.Helper()

@@ -4,8 +4,10 @@ package gateways
 
 import (
 	"fmt"
+	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"strings"
 	"sync"
@@ -92,12 +94,52 @@ func TestRecipeWaitInGo(t *testing.T) {
 	t.Parallel()
 	v := newVendor(t, "")
 	v.term.save(t, "main.go", replaced(t, v.calledBy(t, program(t, "orders/main.go")), "127.0.0.1:8081", v.term.node.GRPC))
+	v.term.build(t, "worker")
+	v.wantPaced(t, func() { v.term.run(t, "./worker") })
+}
+
+// build compiles main.go against this module.
+func (term terminal) build(t *testing.T, binary string) {
 	module, err := os.Getwd()
 	if err != nil {
 		t.Fatal(err)
 	}
-	v.term.run(t, fmt.Sprintf(`go -C %q build -ldflags "-s -w" -o "$PWD/worker" "$PWD/main.go"`, module))
-	v.wantPaced(t, func() { v.term.run(t, "./worker") })
+	term.run(t, fmt.Sprintf(`go -C %q build -ldflags "-s -w" -o "$PWD/%s" "$PWD/main.go"`, module, binary))
+}
+
+func TestRecipeWorkersObeyA503(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	term := projectTerminal(t, packages.Linked(t, t.TempDir()), examples(t, "Workers under a vendor's two limits")[0])
+	var firstCalls sync.Map // their times, by prompt
+	overloaded := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		prompt, _ := io.ReadAll(r.Body) // a worker would fail too
+		if first, _ := firstCalls.LoadOrStore(string(prompt), time.Now()); time.Since(first.(time.Time)) < 900*time.Millisecond {
+			w.Header().Set("Retry-After", "1")
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+	}))
+	defer overloaded.Close()
+	source := func(name string) string {
+		return replaced(t, program(t, name), "https://vendor.example", overloaded.URL)
+	}
+	term.saveProgram(t, "worker.py", source("worker.py"))
+	term.saveProgram(t, "worker.mjs", source("worker.mjs"))
+	term.save(t, "main.go", replaced(t, source("worker/main.go"), `127.0.0.1:8081"}`, term.node.GRPC+`"}, Timeout: time.Minute`))
+	term.build(t, "worker")
+	for _, command := range []string{"python3 worker.py", "node worker.mjs", "./worker"} {
+		term.save(t, "prompts", command)
+		term.run(t, command+" prompts") // fails if it does not wait, since that uses up its attempts
+	}
+}
+
+func TestRecipeWaitAndPauseInAShellScript(t *testing.T) {
+	term := newTerminal(t, examples(t, "Workers under a vendor's two limits")[0])
+	term.run(t, inlineCode(t, "recipes.md", "tokenring check requests,tokens"))
+	term.run(t, inlineCode(t, "recipes.md", "tokenring check tokens"))
+	if a, err := term.node.Check(t.Context(), harness.Check{Limit: "tokens", Key: "vendor"}); err != nil || a.Allowed {
+		t.Errorf("during the pause: %+v, %v", a, err)
+	}
 }
 
 func TestRecipeWaitAtAGateway(t *testing.T) {

@@ -37,7 +37,7 @@ func main() {
 	limiter.Start()
 	defer limiter.Close(context.Background())
 
-	// The transport waits before each request, and pauses the key after a 429.
+	// The transport waits before each request, and pauses the key after a 429, or a 503 with Retry-After.
 	vendor := &http.Client{
 		Transport: limiter.RoundTripper(client.RoundTripperConfig{Key: "vendor", Choose: chooseCosts}),
 		Timeout:   15 * time.Minute, // includes the wait, which can be max_pause plus max_wait
@@ -87,9 +87,10 @@ func complete(vendor *http.Client, prompt string) (string, error) {
 		if response.StatusCode == http.StatusOK {
 			return string(text), err
 		}
-		if response.StatusCode != http.StatusTooManyRequests {
+		overloaded := response.StatusCode == http.StatusServiceUnavailable && response.Header.Get("Retry-After") != ""
+		if response.StatusCode != http.StatusTooManyRequests && !overloaded {
 			return "", fmt.Errorf("the vendor responded with %s", response.Status)
 		}
 	}
-	return "", fmt.Errorf("the vendor responded with 429 to %d attempts", attempts)
+	return "", fmt.Errorf("the vendor refused %d attempts", attempts)
 }
