@@ -94,7 +94,7 @@ func TestGuideLimitsAllRoutes(t *testing.T) {
 		name, command, program string
 		exempt                 []string
 	}{
-		{"Flask", wsgi, flaskSite + setup("limiter.limit_all"), both[:1]},
+		{"Flask", wsgi, flaskSite + setup("limiter.limit_all"), nil},
 		{"Flask that skips", wsgi, flaskSite + choosing("limiter.limit_all", `, "api")`), both},
 		{"Django", wsgi, choose + fmt.Sprintf(djangoSite, setup(`"tokenring.django`)), both},
 		{"WSGI", wsgi, flaskSite + choosing("application = ", ")"), both},

@@ -103,15 +103,14 @@ class Limiter:
     ) -> None:
         """Checks each request of an application or a blueprint, except the CORS preflights that Flask answers without a view.
 
-        Files of a static folder are not checked either, unless there is a choose, which then decides.
+        Static files and health checks count too, unless choose returns SKIP for them.
         It runs after the before_request functions that are registered so far. The other arguments are those of limit.
         """
         rule = ViewRule(limit, key=key, cost=cost, choose=choose, counts=counts)
 
         def admit() -> None:
             automatic = flask.request.method == "OPTIONS" and getattr(flask.request.url_rule, "provide_automatic_options", False)
-            exempt = automatic or (choose is None and _is_static_file())
-            if not exempt:
+            if not automatic:
                 self._admit(rule)
 
         routes.before_request(admit)
@@ -153,11 +152,6 @@ class _Denied(RateLimited, _Refused):
     def __init__(self, result: Result) -> None:
         _Refused.__init__(self, denial(result))
         self.result = result
-
-
-def _is_static_file() -> bool:
-    blueprint, _, view = (flask.request.endpoint or "").rpartition(".")
-    return view == "static" and flask.current_app.blueprints.get(blueprint, flask.current_app).has_static_folder
 
 
 def _respond(refusal: Refusal) -> flask.Response:
