@@ -19,11 +19,11 @@ static_resources:
               #- match: {safe_regex: {regex: '/(healthz|static(/\w[\w.-]*)+)'}}
               #  route: {cluster: application}
               #  typed_per_filter_config:
-              #    tokenring: {"@type": type.googleapis.com/envoy.config.route.v3.FilterConfig, disabled: true}
+              #    envoy.filters.http.ext_authz.tokenring: {"@type": type.googleapis.com/envoy.config.route.v3.FilterConfig, disabled: true}
               - {match: {prefix: /}, route: {cluster: application}}
           http_filters:
-          # Add this filter after your own. Its name keeps their per-route settings apart from it.
-          - name: tokenring
+          # Add this filter after your own. Its name differs from that of a sign-on, so that a route can skip only one of them.
+          - name: envoy.filters.http.ext_authz.tokenring
             typed_config:
               "@type": type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
               failure_mode_allow: true

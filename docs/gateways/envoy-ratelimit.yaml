@@ -20,14 +20,14 @@ static_resources:
               #- match: {safe_regex: {regex: '/(healthz|static(/\w[\w.-]*)+)'}}
               #  route: {cluster: application}
               #  typed_per_filter_config:
-              #    tokenring: {"@type": type.googleapis.com/envoy.config.route.v3.FilterConfig, disabled: true}
+              #    envoy.filters.http.ratelimit: {"@type": type.googleapis.com/envoy.config.route.v3.FilterConfig, disabled: true}
               - {match: {prefix: /}, route: {cluster: application}}
               rate_limits:
               - actions: [{masked_remote_address: {v6_prefix_mask_len: 64}}]      # also limits requests without x-user
               - actions: [{request_headers: {header_name: x-user, descriptor_key: user}}]
           http_filters:
-          # Add this filter after your own. Its name keeps their per-route settings apart from it.
-          - name: tokenring
+          # Add this filter after your own.
+          - name: envoy.filters.http.ratelimit
             typed_config:
               "@type": type.googleapis.com/envoy.extensions.filters.http.ratelimit.v3.RateLimit
               domain: shop
