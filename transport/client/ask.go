@@ -16,17 +16,21 @@ import (
 
 // An outcome has the positions of the checks of a call that no node has decided.
 type outcome struct {
-	open    []int // they have no answer
-	lost    []int // a node may have applied them
-	skipped bool  // nothing was sent, since the breaker is open
+	open []int // they have no answer
+	lost []int // a node may have applied them
 }
 
 // ask asks the nodes until all checks have an answer or the time is over.
 func (c *Client) ask(ctx context.Context, checks []Check, answers []Answer) (o outcome) {
 	begin := time.Now()
 	open := make([]int, 0, len(checks))
+	var behind []int // refunds that have to follow a charge in the backlog
 	for i := range checks {
-		if answers[i].Err = checks[i].validate(); answers[i].Err == nil {
+		switch answers[i].Err = checks[i].validate(); {
+		case answers[i].Err != nil:
+		case !checks[i].kept && c.overtakes(&checks[i]):
+			behind = append(behind, i)
+		default:
 			open = append(open, i)
 		}
 	}
@@ -36,7 +40,7 @@ func (c *Client) ask(ctx context.Context, checks []Check, answers []Answer) (o o
 		return outcome{}
 	}
 	if len(open) == 0 || !c.breaker.admit(begin) {
-		return outcome{open: open, skipped: true}
+		return outcome{open: append(open, behind...)}
 	}
 	c.awaitNode(ctx)
 	if routes := c.router.latest.Load(); c.isDivided(routes, checks, open) {
@@ -51,6 +55,7 @@ func (c *Client) ask(ctx context.Context, checks []Check, answers []Answer) (o o
 	}
 	c.pauses.learn(checks, answers, begin)
 	c.logDoubts(checks, o.lost)
+	o.open = append(o.open, behind...)
 	return o
 }
 

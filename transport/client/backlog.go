@@ -24,13 +24,15 @@ type backlog struct {
 
 	mu         sync.Mutex // guards what follows; not held while sending
 	entries    []deferred
+	sending    *Check // the charge of the entry that has left entries to be sent
 	delivering bool
 	ended      bool
 }
 
 type deferred struct {
-	send func() (sent bool) // logs its own failure
-	loss string             // what to log if it is never sent
+	send   func() (sent bool) // logs its own failure
+	loss   string             // what to log if it is never sent
+	charge *Check             // nil for a refund or a release
 }
 
 // postpone adds an operation to the backlog, or logs its loss.
@@ -59,10 +61,35 @@ func (b *backlog) next() (d deferred, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.entries) == 0 {
+		b.sending = nil
 		return deferred{}, false
 	}
 	d, b.entries = b.entries[0], b.entries[1:]
+	b.sending = d.charge
 	return d, true
+}
+
+// overtakes reports whether a check is a refund for a key with a charge in the backlog. It would find nothing to refund.
+func (c *Client) overtakes(check *Check) bool {
+	if check.sign() >= 0 || c.onFailure == Fail || c.breaker.open.Load() {
+		return false
+	}
+	b := &c.backlog
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return check.sharesKey(b.sending) || slices.ContainsFunc(b.entries, func(d deferred) bool { return check.sharesKey(d.charge) })
+}
+
+func (c *Check) sharesKey(other *Check) bool {
+	if other == nil {
+		return false
+	}
+	for i := range c.size() {
+		if key := c.keyAt(i); key == other.keyAt(0) || slices.Contains(other.Keys, key) {
+			return true
+		}
+	}
+	return false
 }
 
 // putBack returns an entry to the head. A refund that overtook its charge would find nothing to refund.
@@ -117,15 +144,20 @@ func (c *Client) endBacklog(ctx context.Context) {
 
 // settle sends a charge or refund whose caller has no use for an error, now or after an outage.
 func (c *Client) settle(check Check) {
-	if d := c.deferSettlement(check); !d.send() {
+	if d := c.deferSettlement(check); c.overtakes(&check) || !d.send() {
 		c.postpone(d)
 	}
 }
 
 func (c *Client) deferSettlement(check Check) deferred {
 	check = check.clone()
+	check.kept = true
+	var charge *Check
+	if check.sign() > 0 {
+		charge = &check
+	}
 	loss := check.describeSettlement() + " was not counted"
-	return deferred{loss: loss, send: func() bool {
+	return deferred{loss: loss, charge: charge, send: func() bool {
 		answers := make([]Answer, 1)
 		o := c.ask(context.Background(), []Check{check}, answers)
 		if err := answers[0].Err; err != nil {

@@ -50,6 +50,7 @@ type Check struct {
 	Pause time.Duration
 
 	standsIn    bool // it is sent as a dry run, since a node may have applied it already: see once.go
+	kept        bool // the backlog sends it
 	beforeStart bool // it is the peek of a waiter that has a reservation: see lookForPause
 }
 

@@ -92,8 +92,8 @@
 // this way does not count later.
 //
 // Once no node has responded for a whole timeout, a circuit breaker opens: calls no longer wait, until a background probe
-// succeeds. Unless the policy is Fail, their charges and refunds are queued and sent then. Each one that is lost, or may be,
-// is logged.
+// succeeds. Unless the policy is Fail, charges and refunds that no node has received are kept until one responds. Each one that
+// is lost, or may be, is logged.
 //
 // # Performance
 //
@@ -372,11 +372,8 @@ func (c *Client) fallBack(checks []Check, answers []Answer, o outcome) error {
 			return fmt.Errorf("ask tokenring: %w", c.troubles())
 		}
 		answers[at] = c.onFailure.answer(check)
-		unsentUsage := check.settles() && !slices.Contains(o.lost, at)
-		if unsentUsage && o.skipped {
+		if check.settles() && !slices.Contains(o.lost, at) {
 			c.postpone(c.deferSettlement(*check))
-		} else if unsentUsage {
-			c.log.Error(check.describeSettlement()+" was not counted", "error", c.troubles())
 		}
 	}
 	if c.mayComplain() {

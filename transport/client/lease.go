@@ -15,7 +15,7 @@ import (
 
 const notFound = "not_found"
 
-var errOutage = errors.New("no node has responded for a whole timeout")
+var errOutage = errors.New("no node has responded")
 
 // leaser is the part of a node, or of a connection to one, that looks after leases.
 type leaser interface {
@@ -39,15 +39,10 @@ func (r remote) Renew(ctx context.Context, m *tokenringv1.LeaseRequest) (*tokenr
 // outage is also sent again when that has ended.
 func (c *Client) Release(ctx context.Context, lease string) error {
 	err := c.endLease(ctx, lease, leaser.Release)
-	if c.isOutage(err) {
+	if errors.Is(err, errOutage) {
 		c.postpone(c.deferRelease(lease, "a slot could not be released, so it stays taken until its lease expires"))
 	}
 	return err
-}
-
-func (c *Client) isOutage(err error) bool {
-	_, refused := errors.AsType[*Error](err)
-	return err != nil && !refused && c.breaker.open.Load()
 }
 
 // Renew extends a lease, so that it holds its slots for as long as a new lease would. Its errors are those of
@@ -93,7 +88,7 @@ func (c *Client) endLease(
 		}
 	}
 	c.callFailed()
-	return fmt.Errorf("ask tokenring for a lease: %w", err)
+	return fmt.Errorf("ask tokenring for a lease: %w: %w", errOutage, err)
 }
 
 func leaseError(err error) error {
@@ -141,7 +136,7 @@ func (c *Client) release(lease, loss string) {
 func (c *Client) deferRelease(lease, loss string) deferred {
 	return deferred{loss: loss, send: func() bool {
 		err := c.endLease(context.Background(), lease, leaser.Release)
-		if c.isOutage(err) {
+		if errors.Is(err, errOutage) {
 			return false
 		}
 		if err != nil {

@@ -5,9 +5,6 @@ const { Unavailable } = require("./errors");
 
 const IDLE_AFTER = 600e3; // ms without a call after which it lapses and probes stop, since the application may have dropped the client
 
-/** The call was not sent, since the breaker is open. */
-class Outage extends Unavailable {}
-
 /** It opens when a call fails and no node has responded for a whole timeout. Any response closes it, also one to a probe. */
 class Breaker {
   /** @param {number} timeout @param {import("./settings").Log} log */
@@ -16,7 +13,7 @@ class Breaker {
     this.log = log;
     this.silentSince = Infinity; // the start of the first call since the last response
     this.openUntil = 0;
-    /** @type {Outage | undefined} shared by the calls, since its stack trace would cost more than all else */
+    /** @type {Unavailable | undefined} shared by the calls, since its stack trace would cost more than all else */
     this.outage = undefined;
     this.skipped = 0; // calls
   }
@@ -40,7 +37,7 @@ class Breaker {
   /** @param {string} cause */
   callFailed(cause) {
     if (performance.now() - this.silentSince < this.timeout) return;
-    this.outage = new Outage(`no node has responded for a whole timeout: ${cause}`, false);
+    this.outage = new Unavailable(`no node has responded for a whole timeout: ${cause}`, false);
     this.openUntil = performance.now() + IDLE_AFTER;
   }
 
@@ -53,4 +50,4 @@ class Breaker {
   }
 }
 
-module.exports = { Breaker, Outage };
+module.exports = { Breaker };

@@ -32,7 +32,7 @@ class Leases {
     if (lease === undefined) return false; // of a denied or degraded result
     if (typeof lease !== "string" || lease === "") throw new TypeError("lease: expected the lease of an allowed check of a concurrency limit");
     return this.sender.lease(method, lease).catch((error) => {
-      if (method === "DELETE") this.postpone(lease, error);
+      if (method === "DELETE" && error instanceof Unavailable) this.keep(lease);
       throw error;
     });
   }
@@ -91,19 +91,23 @@ class Leases {
    */
   release(lease) {
     return this.sender.lease("DELETE", lease).catch((error) => {
-      if (!this.postpone(lease, error)) this.sender.log.complain(LOSS, error);
+      if (error instanceof Unavailable) this.keep(lease);
+      else this.sender.log.complain(LOSS, error);
       return true;
     });
   }
 
   /**
-   * Keeps a release that has failed in an outage, and returns whether it has. It is harmless to repeat.
-   * @param {string} lease @param {Error} error
+   * Keeps a release even if it is in doubt, since it is harmless to repeat.
+   * @param {string} lease
    */
-  postpone(lease, error) {
-    const inOutage = error instanceof Unavailable && this.sender.nodes.breaker.isOpen;
-    if (inOutage) this.sender.backlog.add(() => this.release(lease).then(() => true), LOSS);
-    return inOutage;
+  keep(lease) {
+    const deliver = () => this.sender.lease("DELETE", lease).then(() => true, (error) => {
+      if (error instanceof Unavailable) return false;
+      this.sender.log.complain(LOSS, error);
+      return true;
+    });
+    this.sender.keep(deliver, LOSS);
   }
 
   releaseAll() {

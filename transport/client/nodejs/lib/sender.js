@@ -35,6 +35,15 @@ class Sender {
     return new Nodes(this.settings, () => this.backlog.deliver(this.nodes.breaker));
   }
 
+  /**
+   * Sends a charge, a refund or a release as soon as a node responds.
+   * @param {() => Promise<boolean>} send @param {string} loss @param {string[]} [charged]
+   */
+  keep(send, loss, charged) {
+    this.backlog.add(send, loss, charged);
+    this.backlog.watch(() => this.backlog.deliver(this.nodes.breaker));
+  }
+
   /** Ends the probes and closes the idle connections. A later call starts anew. */
   disconnect() {
     this.nodes.close();

@@ -1,10 +1,8 @@
 "use strict";
 // Charges and refunds. Each is delivered once, kept until an outage has ended, or logged.
 
-const { Outage } = require("./breaker");
 const { degradedResult, resultOf, whole } = require("./check");
 const { Unavailable, invalid } = require("./errors");
-const { QueueSlow } = require("./queue");
 
 /** @typedef {import("./check").Call} Call */
 /** @typedef {import("./check").Decision} Decision */
@@ -46,14 +44,6 @@ function takesOf(estimate) {
   return estimate.takes;
 }
 
-/**
- * Whether the client sends a call later after this failure.
- * @param {Unavailable} error
- */
-function isKept(error) {
-  return error instanceof Outage || error instanceof QueueSlow;
-}
-
 class Settlements {
   /** @param {import("./sender").Sender} sender */
   constructor(sender) {
@@ -64,16 +54,26 @@ class Settlements {
   /** @param {Call} call @param {(error: Unavailable) => void} [failed] */
   async send(call, failed) {
     try {
-      const { decision, headers } = await this.sender.inTurn(call);
+      const { decision, headers } = await this.inOrder(call);
       return resultOf(decision, headers);
     } catch (error) {
       if (!(error instanceof Unavailable)) throw error;
       failed?.(error);
       if (this.onFailure === "throw") throw error;
-      if (isKept(error)) this.keep(call, error);
-      else this.logLoss(call, error);
+      if (error.inDoubt) this.logLoss(call, error);
+      else this.keep(call, error);
       return degradedResult(call.undecided(this.onFailure === "allow"));
     }
+  }
+
+  /**
+   * A refund that overtook a kept charge would find nothing to refund.
+   * @param {Call} call
+   */
+  async inOrder(call) {
+    this.sender.nodes.breaker.admit();
+    if (call.refunds && this.sender.backlog.hasCharge(call.keys)) throw new Unavailable("an earlier charge of the key has yet to be sent", false);
+    return this.sender.inTurn(call);
   }
 
   /**
@@ -88,7 +88,7 @@ class Settlements {
     const due = this.due(call.limits[at], take, call.costs[at], used);
     if (due === 0) return null;
     return this.send(call.settlement(at, due, take.period), (error) => {
-      if (!error.inDoubt) take.state = this.onFailure !== "throw" && isKept(error) ? "deferred" : "open"; // so the caller may try again
+      if (!error.inDoubt) take.state = this.onFailure !== "throw" ? "deferred" : "open"; // so the caller may try again
     });
   }
 
@@ -128,7 +128,7 @@ class Settlements {
       return take.period;
     });
     await Promise.all(estimate.call.refundsOf(periods).map(async (refund) => {
-      const error = await this.attempt(refund);
+      const error = await this.attempt(refund, this.inOrder(refund));
       if (error) this.keep(refund, error);
     }));
   }
@@ -136,7 +136,8 @@ class Settlements {
   /** @param {Call} call @param {Unavailable} error */
   keep(call, error) {
     this.sender.log.complain("charges and refunds are kept until a node responds", error);
-    this.sender.backlog.add(async () => !(await this.attempt(call)), call.loss(false));
+    const deliver = async () => !(await this.attempt(call, this.sender.inTurn(call)));
+    this.sender.keep(deliver, call.loss(false), call.refunds ? [] : call.keys);
   }
 
   /**
@@ -149,11 +150,11 @@ class Settlements {
 
   /**
    * Sends a call whose caller has no use for an error. It gives the error if no node has received the call, and logs any other.
-   * @param {Call} call @returns {Promise<Unavailable | undefined>}
+   * @param {Call} call @param {Promise<unknown>} sending @returns {Promise<Unavailable | undefined>}
    */
-  async attempt(call) {
+  async attempt(call, sending) {
     try {
-      await this.sender.inTurn(call);
+      await sending;
     } catch (error) {
       if (error instanceof Unavailable && !error.inDoubt) return error;
       this.logLoss(call, /** @type {Error} */ (error));

@@ -112,6 +112,14 @@ class FakeNode extends Sender {
     return buckets !== undefined;
   }
 
+  /**
+   * Keeps nothing: only reset ends the outage, and it forgets all usage.
+   * @param {() => Promise<boolean>} _send @param {string} loss
+   */
+  keep(_send, loss) {
+    this.log.error(`${loss}: the test has called fail()`);
+  }
+
   reach() {
     if (this.failing) throw new Unavailable("the test has called fail()", false);
   }

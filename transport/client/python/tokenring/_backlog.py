@@ -3,22 +3,25 @@
 from __future__ import annotations
 
 import os
+import threading
 import weakref
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 
 from ._breaker import Breaker
 from ._errors import log
-from ._steps import Spawn, Steps
+from ._steps import Sleep, Spawn, Steps
 
 CAPACITY = 10_000
+RETRY_EVERY = 0.2  # seconds
 
 
 @dataclass(frozen=True, slots=True)
 class _Entry:
     send: Callable[[], Steps[bool]]  # returns False if no node has received it, and logs any other failure
     loss: str  # what to log if it is never sent
+    charged: Sequence[str]  # the keys of a charge
 
 
 class Backlog:
@@ -26,28 +29,48 @@ class Backlog:
 
     def __init__(self) -> None:
         self._entries: deque[_Entry] = deque()
-        self._delivering = False
+        self._sending: _Entry | None = None
+        self._delivering, self._retrying = threading.Lock(), threading.Lock()  # flags with an atomic test: nobody blocks on them
         weakref.finalize(self, _log_losses, self._entries, os.getpid())  # also at the exit of the process
 
-    def add(self, send: Callable[[], Steps[bool]], loss: str) -> None:
+    def add(self, send: Callable[[], Steps[bool]], loss: str, charged: Sequence[str]) -> None:
         if len(self._entries) < CAPACITY:
-            self._entries.append(_Entry(send, loss))
+            self._entries.append(_Entry(send, loss, charged))
         else:
             log.error("%s: %d others are waiting for a node to respond", loss, CAPACITY)
 
+    def has_charge(self, keys: Sequence[str]) -> bool:
+        entries = [*self._entries.copy(), self._sending]
+        return any(key in keys for entry in entries if entry for key in entry.charged)
+
+    def watch(self, resume: Callable[[], Iterator[Spawn]]) -> Iterator[Spawn]:
+        """Calls resume in the background until nothing is left, since the application may make no further call."""
+        def retry() -> Steps[None]:
+            while self._entries or self._delivering.locked():
+                yield Sleep(RETRY_EVERY)
+                yield from resume()
+            self._retrying.release()
+            yield from self.watch(resume)  # for an entry that has come just now
+
+        if self._entries and self._retrying.acquire(blocking=False):
+            yield Spawn(retry())
+
     def resume(self, breaker: Breaker) -> Iterator[Spawn]:
-        if self._entries and not self._delivering and not breaker.is_open:
+        if self._entries and not self._delivering.locked() and not breaker.is_open:
             yield Spawn(self.deliver(breaker), essential=True)
 
     def deliver(self, breaker: Breaker) -> Steps[None]:
-        self._delivering = True
+        while not self._delivering.acquire(blocking=False):
+            yield Sleep(0.01)
         try:
             while not breaker.is_open and (entry := _next(self._entries)):
+                self._sending = entry
                 if not (yield from entry.send()):
                     self._entries.appendleft(entry)  # a refund that overtook its charge would find nothing to refund
                     return
         finally:
-            self._delivering = False
+            self._sending = None
+            self._delivering.release()
 
     def give_up(self) -> None:
         _log_losses(self._entries, os.getpid())

@@ -32,7 +32,7 @@ class Breaker:
         if self.is_open:
             self._skipped += 1
             self._last_call = time.monotonic()
-            raise Outage(f"no node has responded for a whole timeout: {self._cause}", False)
+            raise Unavailable(f"no node has responded for a whole timeout: {self._cause}", False)
 
     def call_began(self) -> None:
         if self._silent_since is None:
@@ -50,7 +50,3 @@ class Breaker:
             self._tripped = False
             log.warning("a node responds again; %d calls were not sent during the outage", self._skipped)
             self._skipped = 0
-
-
-class Outage(Unavailable):
-    """The call was not sent, since the breaker is open."""

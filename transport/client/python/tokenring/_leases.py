@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from ._check import Call, Result
 from ._errors import Error, Refused, Unavailable
 from ._sender import Sender
@@ -25,9 +27,9 @@ class Leases:
             raise TypeError("lease: expected the lease of an allowed check of a concurrency limit")
         try:
             return (yield from self._sender.lease(method, lease))
-        except Unavailable as error:
+        except Unavailable:
             if method == "DELETE":
-                self._postpone(lease, error)
+                yield from self._keep(lease)
             raise
 
     def hold(self, call: Call, result: Result) -> None:
@@ -57,21 +59,24 @@ class Leases:
         """Releases a lease now or after an outage, and returns False if it was no longer valid."""
         try:
             return (yield from self._sender.lease("DELETE", lease))
-        except Error as error:
-            if not self._postpone(lease, error):
-                self._sender.complain(_LOSS, error)
+        except Unavailable:
+            yield from self._keep(lease)
+        except Refused as error:
+            self._sender.complain(_LOSS, error)
         return True
 
-    def _postpone(self, lease: str, error: Error) -> bool:
-        """Keeps a release that has failed in an outage, and returns whether it has. It is harmless to repeat."""
-        def later() -> Steps[bool]:
-            yield from self.release(lease)
-            return True
+    def _keep(self, lease: str) -> Steps[None]:
+        """Keeps a release even if it is in doubt, since it is harmless to repeat."""
+        yield from self._sender.keep(partial(self._deliver, lease), _LOSS)
 
-        in_outage = isinstance(error, Unavailable) and self._sender.nodes.breaker.is_open
-        if in_outage:
-            self._sender.backlog.add(later, _LOSS)
-        return in_outage
+    def _deliver(self, lease: str) -> Steps[bool]:
+        try:
+            yield from self._sender.lease("DELETE", lease)
+        except Unavailable:
+            return False
+        except Refused as error:
+            self._sender.complain(_LOSS, error)
+        return True
 
 
 def renewal_interval(result: Result) -> float:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import cast
 from urllib.parse import quote
 
@@ -44,6 +44,11 @@ class Sender:
 
     def _resume_backlog(self) -> Iterator[Spawn]:
         return self.backlog.resume(self.nodes.breaker)
+
+    def keep(self, send: Callable[[], Steps[bool]], loss: str, charged: Sequence[str] = ()) -> Iterator[Spawn]:
+        """Sends a charge, a refund or a release as soon as a node responds."""
+        self.backlog.add(send, loss, charged)
+        return self.backlog.watch(self._resume_backlog)
 
     def disconnect(self) -> None:
         """Ends the probes and closes the idle connections. A later call starts anew."""

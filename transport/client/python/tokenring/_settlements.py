@@ -6,16 +6,13 @@ import threading
 from dataclasses import replace
 from functools import partial
 
-from ._breaker import Outage
 from ._check import Call, Result, Take, whole
 from ._errors import Error, Unavailable, invalid, log
-from ._queue import QueueSlow
 from ._sender import Sender
 from ._settings import Policy
 from ._steps import Steps
 
 MAX_COST = 1_000_000_000
-_KEPT = (Outage, QueueSlow)  # the failures after which the client sends a call later
 
 
 class Settlements:
@@ -25,9 +22,16 @@ class Settlements:
 
     def send(self, call: Call) -> Steps[Result]:
         try:
-            return (yield from self._sender.in_turn(call))
+            return (yield from self._in_order(call))
         except Unavailable as error:
-            return self._fall_back(call, error)
+            return (yield from self._fall_back(call, error))
+
+    def _in_order(self, call: Call) -> Steps[Result]:
+        """A refund that overtook a kept charge would find nothing to refund."""
+        self._sender.nodes.breaker.admit()
+        if call.refunds and self._sender.backlog.has_charge(call.keys):
+            raise Unavailable("an earlier charge of the key has yet to be sent", False)
+        return (yield from self._sender.in_turn(call))
 
     def settle(self, estimate: Result, used: int, limit: str | None) -> Steps[Result | None]:
         """Sends the charge or refund that turns an estimate into the real cost. It returns None if none is due."""
@@ -35,11 +39,11 @@ class Settlements:
         if (call := take.settlement(used)) is None:
             return None
         try:
-            return (yield from self._sender.in_turn(call))
+            return (yield from self._in_order(call))
         except Unavailable as error:
             if not error.in_doubt:  # so the caller may try again
-                estimate._unsettled.append(replace(take, deferred=self._on_failure != "raise" and isinstance(error, _KEPT)))
-            return self._fall_back(call, error)
+                estimate._unsettled.append(replace(take, deferred=self._on_failure != "raise"))
+            return (yield from self._fall_back(call, error))
 
     def _claim(self, result: Result, used: int, limit: str | None) -> Take:
         """Returns the take to settle, which nobody else can settle then."""
@@ -66,29 +70,29 @@ class Settlements:
             takes = [take for take in result._unsettled if take.refundable and not take.deferred]
             result._unsettled[:] = [replace(take, counted=False, refundable=False) if take in takes else take for take in result._unsettled]
         for call in takes[0].call.refunds_of(takes) if takes else ():
-            if error := (yield from self._attempt(call)):
-                self._keep(call, error)
+            if error := (yield from self._attempt(call, self._in_order(call))):
+                yield from self._keep(call, error)
 
-    def _fall_back(self, call: Call, error: Unavailable) -> Result:
+    def _fall_back(self, call: Call, error: Unavailable) -> Steps[Result]:
         if self._on_failure == "raise":
             raise error
-        if isinstance(error, _KEPT):
-            self._keep(call, error)
-        else:
+        if error.in_doubt:
             _log_loss(call, error)
+        else:
+            yield from self._keep(call, error)
         return call.undecided(self._on_failure == "allow")
 
-    def _keep(self, call: Call, error: Unavailable) -> None:
+    def _keep(self, call: Call, error: Unavailable) -> Steps[None]:
         self._sender.complain("charges and refunds are kept until a node responds", error)
-        self._sender.backlog.add(partial(self._deliver, call), call.loss(in_doubt=False))
+        yield from self._sender.keep(partial(self._deliver, call), call.loss(in_doubt=False), () if call.refunds else call.keys)
 
     def _deliver(self, call: Call) -> Steps[bool]:
-        return (yield from self._attempt(call)) is None
+        return (yield from self._attempt(call, self._sender.in_turn(call))) is None
 
-    def _attempt(self, call: Call) -> Steps[Unavailable | None]:
+    def _attempt(self, call: Call, sending: Steps[Result]) -> Steps[Unavailable | None]:
         """Sends a call whose caller has no use for an error. It returns the error if no node has received the call, and logs any other."""
         try:
-            yield from self._sender.in_turn(call)
+            yield from sending
         except Error as error:
             if isinstance(error, Unavailable) and not error.in_doubt:
                 return error

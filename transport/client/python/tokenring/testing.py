@@ -14,7 +14,7 @@ import math
 import threading
 import time
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Literal, cast
 
@@ -22,11 +22,11 @@ from ._async import AsyncClient
 from ._attempts import Request
 from ._check import Call, Decision, Key, Result, result_of
 from ._core import Core
-from ._errors import Unavailable
+from ._errors import Unavailable, log
 from ._guard import AnyClient
 from ._sender import Sender
 from ._settings import Policy, Settings
-from ._steps import Steps, Timer
+from ._steps import Spawn, Steps, Timer
 from ._sync import Client
 from ._threads import Runner
 
@@ -150,6 +150,11 @@ class _FakeNode(Sender):
             if valid and method == "DELETE":
                 self._used.subtract(self._leases.pop(lease))
         return valid
+
+    def keep(self, send: Callable[[], Steps[bool]], loss: str, charged: Sequence[str] = ()) -> Iterator[Spawn]:
+        """Keeps nothing: only reset() ends the outage, and it forgets all usage."""
+        log.error("%s: the test has called fail()", loss)
+        return iter(())
 
     def _reach(self) -> Steps[None]:
         if self.failing:
