@@ -26,6 +26,7 @@ class Sender {
     this.nodes = this.newNodes();
     this.checks = new Queue(MAX_CHECKS);
     this.settlements = new Queue(MAX_SETTLEMENTS);
+    this.leases = new Queue(Infinity);
     this.backlog = new Backlog(settings.log);
     this.denials = new Denials();
   }
@@ -100,10 +101,17 @@ class Sender {
   }
 
   /**
-   * Renews (PUT) or releases (DELETE) a lease, and gives whether it was still valid.
+   * Renews (PUT) or releases (DELETE) a lease, and gives whether it was still valid. The wait for its turn does not count against the
+   * timeout, since a renewal that is turned away could cost a running job its slot.
    * @param {"PUT" | "DELETE"} method @param {string} lease
    */
   async lease(method, lease) {
+    this.nodes.breaker.admit();
+    return this.leases.run(new Timer(Infinity), () => this.sendLease(method, lease));
+  }
+
+  /** @param {"PUT" | "DELETE"} method @param {string} lease */
+  async sendLease(method, lease) {
     const attempts = new Attempts(this.nodes, new Timer(this.settings.timeout));
     await attempts.begin();
     try {

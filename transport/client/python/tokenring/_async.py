@@ -15,7 +15,7 @@ from ._leases import renewal_interval
 from ._pauses import Length, pause_call
 from ._queue import MAX_IN_FLIGHT
 from ._settings import Policy, Settings
-from ._steps import Await, Sleep, Spawn, Steps, T
+from ._steps import LANES, Await, Sleep, Spawn, Steps, T
 from ._threads import ClientBase
 from ._turns import Turns
 from ._wait import Waiter
@@ -25,7 +25,7 @@ class _Loop:
     """What a client keeps for one event loop. The loop would not keep the tasks alive."""
 
     def __init__(self) -> None:
-        self.turns = {settles: asyncio.Semaphore(MAX_IN_FLIGHT) for settles in (False, True)}
+        self.turns = {lane: asyncio.Semaphore(MAX_IN_FLIGHT) for lane in LANES}
         self.essential: set[asyncio.Task[object]] = set()  # aclose waits for these, and cancels the others
         self.background: set[asyncio.Task[object]] = set()
         self.exchanges: dict[Exchange, asyncio.Task[None]] = {}
@@ -185,7 +185,7 @@ class AsyncClient(ClientBase):
                 elif isinstance(step, Spawn):
                     self._runner.spawn(step)
                 else:
-                    turns = self._loop().turns[step.settles]
+                    turns = self._loop().turns[step.lane]
                     await turns.acquire()
                     step.end = turns.release
         except StopIteration as stop:

@@ -45,6 +45,9 @@ class Endpoint:
     def keep(self, connection: Connection) -> None:
         connection.idle_since = time.monotonic()
         self._idle.append(connection)
+        with suppress(IndexError):  # calls take the newest, so they never come to those that a burst has left
+            while connection.idle_since - self._idle[0].idle_since > KEEP_ALIVE:
+                self._idle.pop(0).sock.close()
         if self._closed:
             self.close()
 

@@ -63,7 +63,7 @@ class Sender:
         """
         self.nodes.breaker.admit()
         queue, timer = self._queues[call.settles], Timer(self._settings.timeout)
-        turn, joined_at = TakeTurn(call.settles), queue.join(timer)
+        turn, joined_at = TakeTurn("settlements" if call.settles else "checks"), queue.join(timer)
         try:
             yield turn
             queue.begin_turn(timer, joined_at)
@@ -112,15 +112,23 @@ class Sender:
         raise (yield from attempts.failure())
 
     def lease(self, method: str, lease: str) -> Steps[bool]:
-        """Renews (PUT) or releases (DELETE) a lease, and returns whether it was still valid."""
-        attempts = Attempts(self.nodes, Timer(self._settings.timeout))
-        yield from attempts.begin()
+        """Renews (PUT) or releases (DELETE) a lease, and returns whether it was still valid.
+
+        The wait for its turn does not count against the timeout, since a renewal that is turned away could cost a running job its slot.
+        """
+        self.nodes.breaker.admit()
+        turn = TakeTurn("leases")
         try:
+            yield turn
+            attempts = Attempts(self.nodes, Timer(self._settings.timeout))
+            yield from attempts.begin()
             yield from attempts.repeat(Request(method, "/v1/leases/" + quote(lease, safe=""), self._settings.headers))
         except Refused as error:
             if error.code != "not_found":
                 raise
             return method == "DELETE" and attempts.lost > 0  # the lost request has released it
+        finally:
+            turn.end()
         return True
 
 

@@ -6,12 +6,15 @@ import time
 from collections.abc import Callable, Generator
 from concurrent.futures import Future
 from dataclasses import dataclass, field
-from typing import TypeVar
+from typing import Literal, TypeVar
 
 from ._http import Exchange
 
 SLICES = 100  # of a timeout
 SHORTEST_SLICE = 0.002  # seconds; timers are not more precise
+
+Lane = Literal["checks", "settlements", "leases"]
+LANES: tuple[Lane, ...] = "checks", "settlements", "leases"
 
 
 class Timer:
@@ -68,9 +71,9 @@ class Spawn:
 
 @dataclass(slots=True)
 class TakeTurn:
-    """Waits for a turn in the queue of checks, or in that of charges and refunds. The client sets `end` when the turn has come."""
+    """Waits for a turn among the calls of one kind. The client sets `end` when the turn has come."""
 
-    settles: bool
+    lane: Lane
     end: Callable[[], None] = field(default=lambda: None)
 
 

@@ -18,7 +18,7 @@ from ._http import FAILURES, READ_SIZE, Connection, Exchange
 from ._queue import MAX_IN_FLIGHT
 from ._sender import Sender
 from ._settings import Settings
-from ._steps import Await, Sleep, Spawn, Steps, T
+from ._steps import LANES, Await, Sleep, Spawn, Steps, T
 from ._turns import Turns
 
 
@@ -28,7 +28,7 @@ class Runner:
     def __init__(self, core: Core) -> None:
         self.core = core
         self._pid = os.getpid()
-        self._turns = {settles: threading.Semaphore(MAX_IN_FLIGHT) for settles in (False, True)}
+        self._turns = {lane: threading.Semaphore(MAX_IN_FLIGHT) for lane in LANES}
         self._essential: set[threading.Thread] = set()
         self.waiters = Turns()
 
@@ -49,7 +49,7 @@ class Runner:
                 elif isinstance(step, Spawn):
                     self.spawn(step)
                 else:
-                    turns = self._turns[step.settles]
+                    turns = self._turns[step.lane]
                     turns.acquire()
                     step.end = turns.release
         except StopIteration as stop:
