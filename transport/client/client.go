@@ -334,6 +334,8 @@ func (c *Client) Check(ctx context.Context, check Check) (Answer, error) {
 // the same bucket are decided in their order. It returns an error if Start was not called, if ctx ends first,
 // and if no node responds and Config.OnFailure is Fail. If a single check is invalid, only its Answer has an
 // error.
+//
+// A call with a charge or a refund ignores the end of ctx, so that a cancelled request is still billed. Config.Timeout bounds it.
 func (c *Client) CheckAll(ctx context.Context, checks []Check) ([]Answer, error) {
 	answers := make([]Answer, len(checks))
 	if err := c.decide(ctx, checks, answers); err != nil {
@@ -345,6 +347,9 @@ func (c *Client) CheckAll(ctx context.Context, checks []Check) ([]Answer, error)
 func (c *Client) decide(ctx context.Context, checks []Check, answers []Answer) error {
 	if !c.started.Load() {
 		return errors.New("ask tokenring: the client was not started: call Start first")
+	}
+	if slices.ContainsFunc(checks, func(check Check) bool { return check.settles() }) {
+		ctx = context.WithoutCancel(ctx)
 	}
 	o := c.ask(ctx, checks, answers)
 	if len(o.open) == 0 {

@@ -36,9 +36,10 @@ func (r remote) Renew(ctx context.Context, m *tokenringv1.LeaseRequest) (*tokenr
 
 // Release frees the slots that a check of a concurrency limit has taken: [Answer].Lease names them. If the
 // lease has expired or was already released, the error is an [*Error] with the code not_found. A release that fails in an
-// outage is also sent again when that has ended.
+// outage is also sent again when that has ended. Release ignores the end of ctx, so that a cancelled request frees its slots.
+// Config.Timeout bounds it.
 func (c *Client) Release(ctx context.Context, lease string) error {
-	err := c.endLease(ctx, lease, leaser.Release)
+	err := c.endLease(context.WithoutCancel(ctx), lease, leaser.Release)
 	if errors.Is(err, errOutage) {
 		c.postpone(c.deferRelease(lease, "a slot could not be released, so it stays taken until its lease expires"))
 	}

@@ -21,6 +21,13 @@ from ._turns import Turns
 from ._wait import Waiter
 
 
+class _Uncancellable(asyncio.Task[T]):
+    """A shield is no help when all tasks are cancelled, as at the end of asyncio.run. The client's timeout bounds this one."""
+
+    def cancel(self, msg: object = None) -> bool:
+        return False
+
+
 class _Loop:
     """What a client keeps for one event loop. The loop would not keep the tasks alive."""
 
@@ -135,7 +142,7 @@ class AsyncClient(ClientBase):
 
     async def _finish(self, work: Coroutine[object, object, T], undo: Callable[[T], Awaitable[None]] | None = None) -> T:
         """Runs work to its end even if the caller is cancelled. Its result then goes to undo."""
-        task = self._spawn(work)
+        task = self._spawn(work) if undo else self._track(_Uncancellable(work))
 
         async def inherit() -> None:
             try:
@@ -154,7 +161,10 @@ class AsyncClient(ClientBase):
             raise
 
     def _spawn(self, work: Coroutine[object, object, T], essential: bool = True) -> asyncio.Task[T]:
-        task, state = asyncio.create_task(work), self._loop()
+        return self._track(asyncio.create_task(work), essential)
+
+    def _track(self, task: asyncio.Task[T], essential: bool = True) -> asyncio.Task[T]:
+        state = self._loop()
         tasks = state.essential if essential else state.background
         tasks.add(task)
         task.add_done_callback(tasks.discard)
@@ -209,8 +219,14 @@ class AsyncClient(ClientBase):
             del exchanges[exchange]
             exchange.close_socket()
 
-        task = exchanges[exchange] = asyncio.create_task(_transfer(exchange))
-        exchange.cancel = task.cancel
+        task: asyncio.Task[None]
+        if isinstance(asyncio.current_task(), _Uncancellable):
+            task = _Uncancellable(_transfer(exchange))
+            exchange.cancel = super(_Uncancellable, task).cancel
+        else:
+            task = asyncio.create_task(_transfer(exchange))
+            exchange.cancel = task.cancel
+        exchanges[exchange] = task
         task.add_done_callback(ended)
         return task
 
