@@ -200,6 +200,7 @@ type Client struct {
 	background  sync.WaitGroup // all that ends with life, also the release of each held slot
 	correcting  sync.WaitGroup // grows for as long as a link is open, so Close waits for it last
 	corrections atomic.Int64   // that are running
+	holders     atomic.Int64   // handlers that run with a slot
 
 	local      Decider // nil if nodes are asked across the network
 	dial       []grpc.DialOption
@@ -293,11 +294,14 @@ func (c *Client) Start() {
 	c.background.Go(c.watch)
 }
 
-// Close releases the slots that the middleware and the interceptors still hold, sends or logs the charges and refunds that an outage
-// has held back, and ends all connections. Config.OnFailure decides about the checks that are waiting, and about later ones. Close
-// may be called twice.
+// Close sends or logs the charges and refunds that an outage has held back, and ends all connections. Config.OnFailure decides about
+// the checks that are waiting, and about later ones. Close may be called twice.
+//
+// It first waits for the handlers for which the middleware and the interceptors hold slots: until shortly before the deadline of ctx,
+// or for 5 s if ctx has none. Then it releases the slots of those that still run, which would otherwise outlive the process.
 func (c *Client) Close(ctx context.Context) error {
 	c.closeOnce.Do(func() {
+		c.awaitHolders(ctx)
 		c.closed.Store(true)
 		c.ready()
 		c.end()

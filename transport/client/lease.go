@@ -111,18 +111,40 @@ func (c *Client) keep(check *Check, a *Answer) (release func()) {
 	held, stop := context.WithCancel(c.life)
 	taken, answer := check.clone(), *a
 	released := make(chan struct{})
+	c.holders.Add(1)
 	c.background.Go(func() {
 		defer c.releases.end(&taken, released)
 		if every := answer.hold() / 3; every > 0 { // one renewal may fail
 			c.renew(held, answer.Lease, every)
 		}
 		<-held.Done()
+		c.holders.Add(-1)
 		c.denials.slotsReleased(&taken, &answer)
 		c.release(answer.Lease, "a slot could not be released, so it stays held for up to "+answer.hold().String())
 	})
 	return func() {
 		c.releases.begin(&taken, released)
 		stop()
+	}
+}
+
+// closeWait bounds the wait of a Close without a deadline. A handler may never end, and a container is killed 10 s after its signal.
+const closeWait = 5 * time.Second
+
+// awaitHolders lets the handlers that hold slots finish. It leaves some time of ctx for the rest of Close.
+func (c *Client) awaitHolders(ctx context.Context) {
+	patience := closeWait
+	if deadline, ok := ctx.Deadline(); ok {
+		left := time.Until(deadline)
+		patience = left - min(c.timeout, left/4)
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	for c.holders.Load() > 0 {
+		if sleep(ctx, 10*time.Millisecond) != nil {
+			c.log.Warn("the client is closed while handlers run, so others may take their slots", "handlers", c.holders.Load())
+			return
+		}
 	}
 }
 

@@ -132,7 +132,10 @@ class Core {
   async close() {
     const lastChance = new Timer(this.sender.settings.timeout);
     await lastChance.wait(Promise.all(this.late.values()), lastChance.timeout);
-    while (this.unfinished.size > 0 || this.leases.held.size > 0) await Promise.allSettled([...this.unfinished, this.leases.releaseAll()]);
+    do {
+      await Promise.allSettled(this.unfinished);
+      await this.leases.close();
+    } while (this.unfinished.size > 0);
     await this.sender.backlog.deliver(this.sender.nodes.breaker);
     this.sender.backlog.giveUp();
     for (const exchange of this.late.keys()) exchange.close();

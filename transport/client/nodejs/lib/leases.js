@@ -2,7 +2,7 @@
 // The leases of concurrency limits, and those that the client looks after while a function or a handler runs.
 
 const { TokenringError, Unavailable } = require("./errors");
-const { LONGEST_WAIT, unref } = require("./timer");
+const { LONGEST_WAIT, sleep, unref } = require("./timer");
 
 /** @typedef {import("./check").Decision} Decision */
 /**
@@ -11,6 +11,7 @@ const { LONGEST_WAIT, unref } = require("./timer");
  */
 
 const LOSS = "a slot could not be released, so it stays taken until its lease expires";
+const CLOSE_WAIT = 5000; // ms for which close waits for work whose slots the exit cannot release
 
 /** @type {Hold} */
 const NOTHING_HELD = { release: async () => {}, lapse() {} };
@@ -20,8 +21,10 @@ class Leases {
   constructor(sender, track) {
     this.sender = sender;
     this.track = track;
-    /** @type {Set<Hold>} */
-    this.held = new Set();
+    /** @type {Map<Hold, string>} with the lease of each */
+    this.held = new Map();
+    /** @type {WeakSet<Hold>} */
+    this.lapsed = new WeakSet();
   }
 
   /**
@@ -62,6 +65,7 @@ class Leases {
       lapse: () => {
         if (!this.held.has(hold)) return;
         clearInterval(timer);
+        this.lapsed.add(hold);
         this.renew(lease);
         timer = setTimeout(() => {
           this.held.delete(hold);
@@ -70,7 +74,7 @@ class Leases {
         unref(timer);
       },
     };
-    this.held.add(hold);
+    this.held.set(hold, lease);
     return hold;
   }
 
@@ -110,8 +114,13 @@ class Leases {
     this.sender.keep(deliver, LOSS);
   }
 
-  releaseAll() {
-    return Promise.all([...this.held].map((hold) => hold.release()));
+  /** Leaves running work its slots, until it ends or the process exits. The end of a lapsed one may never show, so that is released. */
+  async close() {
+    await Promise.all([...this.held.keys()].map((hold) => this.lapsed.has(hold) && hold.release()));
+    if (this.held.size === 0 || this.sender.releaseAtExit(this.held)) return;
+    const end = performance.now() + CLOSE_WAIT;
+    while (this.held.size > 0 && performance.now() < end) await sleep(10);
+    await Promise.all([...this.held.keys()].map((hold) => hold.release()));
   }
 }
 

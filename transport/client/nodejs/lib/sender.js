@@ -5,6 +5,7 @@ const { Attempts } = require("./attempts");
 const { Backlog } = require("./backlog");
 const { Denials } = require("./denials");
 const { Refused, Unavailable } = require("./errors");
+const { releaseAtExit } = require("./exit");
 const { Nodes } = require("./nodes");
 const { MAX_CHECKS, MAX_SETTLEMENTS, Queue } = require("./queue");
 const { Timer } = require("./timer");
@@ -43,6 +44,11 @@ class Sender {
   keep(send, loss, charged) {
     this.backlog.add(send, loss, charged);
     this.backlog.watch(() => this.backlog.deliver(this.nodes.breaker));
+  }
+
+  /** @param {Map<unknown, string>} held */
+  releaseAtExit(held) {
+    return releaseAtExit(this.settings, held);
   }
 
   /** Ends the probes and closes the idle connections. A later call starts anew. */

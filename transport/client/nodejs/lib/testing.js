@@ -120,6 +120,10 @@ class FakeNode extends Sender {
     this.log.error(`${loss}: the test has called fail()`);
   }
 
+  releaseAtExit() {
+    return true; // its slots end with the process
+  }
+
   reach() {
     if (this.failing) throw new Unavailable("the test has called fail()", false);
   }

@@ -38,6 +38,10 @@ class _Loop:
         self.exchanges: dict[Exchange, asyncio.Task[None]] = {}
         self.waiters = Turns()  # one whose loop has stopped must not hold up those of other loops
 
+    async def drain(self) -> None:
+        while self.essential:
+            await asyncio.wait(self.essential)
+
 
 class AsyncClient(ClientBase):
     """Client for asyncio: the arguments and methods are the same. It may be created before an event loop runs.
@@ -61,9 +65,12 @@ class AsyncClient(ClientBase):
     async def aclose(self) -> None:
         """Waits for the charges and releases in flight, and then does what Client.close does."""
         state = self._loop()
-        while state.essential:
-            await asyncio.wait(state.essential)
-        await asyncio.to_thread(self._runner.close)
+        await state.drain()
+        try:
+            await asyncio.to_thread(self._runner.close)
+        except RuntimeError:  # the interpreter is exiting, and starts no thread
+            self._runner.close()
+        await state.drain()  # tasks that were cancelled just before have begun their releases meanwhile
         for task in state.background:
             task.cancel()
         if state.background:
@@ -126,7 +133,7 @@ class AsyncClient(ClientBase):
                 await self._run(self._core.leases.release_held(result.lease))
 
         result = await self._finish(self._run(self._core.check(call, held=True)), release_unused)
-        renewing = [self._spawn(self._renew(result, result.lease), essential=False)] if result.lease else []
+        renewing = [asyncio.create_task(self._renew(result, result.lease))] if result.lease else []
 
         async def release() -> None:
             if renewing:

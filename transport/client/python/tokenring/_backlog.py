@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import os
 import threading
-import weakref
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
@@ -31,7 +29,6 @@ class Backlog:
         self._entries: deque[_Entry] = deque()
         self._sending: _Entry | None = None
         self._delivering, self._retrying = threading.Lock(), threading.Lock()  # flags with an atomic test: nobody blocks on them
-        weakref.finalize(self, _log_losses, self._entries, os.getpid())  # also at the exit of the process
 
     def add(self, send: Callable[[], Steps[bool]], loss: str, charged: Sequence[str]) -> None:
         if len(self._entries) < CAPACITY:
@@ -73,7 +70,8 @@ class Backlog:
             self._delivering.release()
 
     def give_up(self) -> None:
-        _log_losses(self._entries, os.getpid())
+        while entry := _next(self._entries):
+            log.error("%s: the client shut down before a node responded again", entry.loss)
 
 
 def _next(entries: deque[_Entry]) -> _Entry | None:
@@ -81,8 +79,3 @@ def _next(entries: deque[_Entry]) -> _Entry | None:
         return entries.popleft()
     except IndexError:
         return None
-
-
-def _log_losses(entries: deque[_Entry], pid: int) -> None:
-    while pid == os.getpid() and (entry := _next(entries)):  # after a fork, they are still the parent's
-        log.error("%s: the client shut down before a node responded again", entry.loss)

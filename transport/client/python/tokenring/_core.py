@@ -99,7 +99,6 @@ class Core:
         yield from self.settlements.refund_takes(result)
 
     def finish(self) -> Steps[None]:
-        """Releases the slots that are still held, and sends what an outage has held back."""
-        yield from self.leases.release_all()
+        """Sends or logs what an outage has held back."""
         yield from self.sender.backlog.deliver(self.sender.nodes.breaker)
         self.sender.backlog.give_up()

@@ -38,7 +38,10 @@ class Client(ClientBase):
         self.close()
 
     def close(self) -> None:
-        """Releases the slots that are still held, sends or logs what an outage has held back, and closes the idle connections."""
+        """Sends or logs what an outage has held back, and closes the idle connections. The client stays usable.
+
+        A block that is still running keeps its slot, until it ends or the interpreter exits.
+        """
         self._runner.close()
 
     def check(

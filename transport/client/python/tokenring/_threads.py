@@ -5,11 +5,13 @@ AsyncClient uses threads for that work too, since its event loop may be blocked,
 
 from __future__ import annotations
 
+import atexit
 import os
 import selectors
 import socket
 import threading
 import time
+import weakref
 from concurrent import futures
 from contextlib import suppress
 
@@ -31,6 +33,7 @@ class Runner:
         self._turns = {lane: threading.Semaphore(MAX_IN_FLIGHT) for lane in LANES}
         self._essential: set[threading.Thread] = set()
         self.waiters = Turns()
+        _runners.add(self)
 
     def in_this_process(self) -> Runner:
         """Parent and child of a fork would read each other's responses, and repeat each other's charges."""
@@ -77,6 +80,21 @@ class Runner:
             thread.join()
         self.run(self.core.finish())
         self.core.sender.disconnect()
+
+    def exit(self) -> None:
+        """Releases the slots of the work that ends with the process, such as that of daemon threads."""
+        if self._pid == os.getpid():  # after a fork, they are still the parent's
+            self.run(self.core.leases.release_all())
+            self.run(self.core.finish())
+
+
+_runners: weakref.WeakSet[Runner] = weakref.WeakSet()
+
+
+@atexit.register  # at the import, so that it runs after the application's handlers, which may let its work finish
+def _exit() -> None:
+    for runner in list(_runners):
+        runner.exit()
 
 
 class ClientBase:
