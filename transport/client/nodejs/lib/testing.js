@@ -14,6 +14,7 @@ const { Settings } = require("./settings");
 const URLS = ["http://127.0.0.1"]; // nothing is sent there
 const PLENTY = 1e9; // tokens of a limit that the test has not named
 const RETRY_AFTER = 60e3; // ms
+const NEVER = -1; // the retry time that ends a wait. A plain check gets RETRY_AFTER, like the real limit that the test stands for
 
 class FakeClient extends Client {
   /** @param {import("../testing").FakeOptions} [options] */
@@ -88,7 +89,8 @@ class FakeNode extends Sender {
     this.reach();
     if (call.mode.pause_ms) this.pause(call, performance.now() + call.mode.pause_ms);
     const parts = this.apply(call);
-    const decisive = parts.find((part) => !part.allowed) ?? parts.reduce((a, b) => (b.remaining < a.remaining ? b : a));
+    const denial = parts.find((part) => part.retry_after_ms === NEVER) ?? parts.find((part) => !part.allowed);
+    const decisive = denial ?? parts.reduce((a, b) => (b.remaining < a.remaining ? b : a));
     const lease = parts.find((part) => part.lease)?.lease;
     const pausedFor = Math.max(...parts.map((part) => part.paused_for_ms ?? 0)) || undefined;
     const decision = { ...decisive, lease, hold_ms: 60e3, paused_for_ms: pausedFor, results: call.several ? parts : undefined };
@@ -130,7 +132,8 @@ class FakeNode extends Sender {
 
   /** @param {Call} call */
   apply(call) {
-    const parts = call.limits.map((limit, at) => this.verdict(limit, call.keys[at], call.refunds ? 0 : call.costs[at]));
+    const waits = Boolean(call.mode.max_wait_ms);
+    const parts = call.limits.map((limit, at) => this.verdict(limit, call.keys[at], call.refunds ? 0 : call.costs[at], waits));
     const applies = call.settles() || (call.changes() && parts.every((part) => part.allowed));
     const lease = `lease-${++this.lastLease}`;
     parts.forEach((part, at) => {
@@ -153,13 +156,14 @@ class FakeNode extends Sender {
     return used;
   }
 
-  /** @param {string} limit @param {string} key @param {number} cost @returns {Part} */
-  verdict(limit, key, cost) {
+  /** @param {string} limit @param {string} key @param {number} cost @param {boolean} waits @returns {Part} */
+  verdict(limit, key, cost, waits) {
     const bucket = bucketOf(limit, key);
     const burst = this.bursts.get(limit) ?? PLENTY;
     const exhausted = (this.used.get(bucket) ?? 0) + cost > burst;
     const retry = cost === 0 ? undefined : this.denied.get(bucket) ?? this.denied.get(limit) ?? (exhausted ? RETRY_AFTER : undefined);
     const part = { allowed: retry === undefined, limit, key, burst, remaining: 0, retry_after_ms: retry ?? 0, node: "fake" };
+    if (exhausted && waits && cost > 0) return { ...part, retry_after_ms: NEVER };
     const pausedFor = Math.ceil((this.paused.get(bucket) ?? 0) - performance.now());
     if (pausedFor <= 0) return part;
     const denial = cost > 0 && { allowed: false, retry_after_ms: Math.max(part.retry_after_ms, pausedFor) };

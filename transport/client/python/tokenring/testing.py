@@ -35,6 +35,7 @@ __all__ = ["FakeClient", "RecordedCall"]
 _URL = "http://127.0.0.1"  # nothing is sent there
 _PLENTY = 1_000_000_000  # tokens of a limit that the test has not named
 _RETRY_AFTER = 60  # seconds
+_NEVER = -1  # the retry time that ends a wait. A plain check gets _RETRY_AFTER, like the real limit that the test stands for
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +54,7 @@ class FakeClient:
 
     limits has the tokens of each key under some limits, which never refill, and slots those of concurrency limits. Other limits allow
     everything. Arguments are validated as by a real client. Every limit can be paused, and a pause lasts in real time.
+    A wait for more tokens than are left raises RateLimited.
     """
 
     def __init__(self, limits: Mapping[str, int] | None = None, *, slots: Mapping[str, int] | None = None, on_failure: Policy = "allow") -> None:
@@ -134,7 +136,7 @@ class _FakeNode(Sender):
         yield from self._reach()
         with self._lock:
             parts = self._apply(call)
-        decisive = min(parts, key=lambda part: (part["allowed"], part["remaining"]))
+        decisive = min(parts, key=lambda part: (part["allowed"], part["retry_after_ms"] != _NEVER, part["remaining"]))
         body = decisive.copy()
         if call.several:
             body["results"] = parts
@@ -165,7 +167,8 @@ class _FakeNode(Sender):
         buckets = list(zip(call.limits, call.keys))
         if seconds := _duration(call):
             self._paused |= {bucket: max(self._paused.get(bucket, 0), time.monotonic() + seconds) for bucket in buckets}
-        parts = [self._verdict(bucket, 0 if call.refunds else cost) for bucket, cost in zip(buckets, call.costs)]
+        waits = "max_wait_ms" in call.mode
+        parts = [self._verdict(bucket, 0 if call.refunds else cost, waits) for bucket, cost in zip(buckets, call.costs)]
         applies = call.settles or (call.changes and all(part["allowed"] for part in parts))
         lease = f"lease-{next(self._numbers)}"
         for bucket, cost, part in zip(buckets, call.costs, parts):
@@ -177,17 +180,19 @@ class _FakeNode(Sender):
             part["remaining"] = max(part["burst"] - self._used[bucket], 0) if part["allowed"] else 0
         return parts
 
-    def _verdict(self, bucket: tuple[str, str], cost: int) -> Decision:
+    def _verdict(self, bucket: tuple[str, str], cost: int, waits: bool) -> Decision:
         limit, key = bucket
         burst = self._bursts.get(limit, _PLENTY)
         retry_after = self.denied.get(bucket, self.denied.get((limit, None))) if cost else None
-        if retry_after is None and cost and self._used[bucket] + cost > burst:
+        exhausted = cost > 0 and self._used[bucket] + cost > burst
+        if retry_after is None and exhausted:
             retry_after = _RETRY_AFTER
         paused_for = max(self._paused.get(bucket, 0) - time.monotonic(), 0)
         if cost and paused_for:
             retry_after = max(retry_after or 0, paused_for)
+        retry_after_ms = _NEVER if exhausted and waits else math.ceil((retry_after or 0) * 1000)
         return Decision(
-            allowed=retry_after is None, limit=limit, key=key, burst=burst, retry_after_ms=math.ceil((retry_after or 0) * 1000),
+            allowed=retry_after is None, limit=limit, key=key, burst=burst, retry_after_ms=retry_after_ms,
             paused_for_ms=math.ceil(paused_for * 1000), node="fake",
         )
 
