@@ -109,10 +109,10 @@ class Attempts {
    */
   async wait(node, exchange) {
     await this.timer.wait(exchange.ended, this.quarter());
-    const pending = !exchange.reply && exchange.error === undefined;
-    if (pending && this.left.slice(1).every((other) => other.up === false)) {
+    if (this.left.slice(1).some((other) => other.up !== false)) return;
+    while (!exchange.reply && exchange.error === undefined && this.timer.left > 0) {
       this.nodes.overdue(node);
-      await this.timer.wait(exchange.ended, this.timer.timeout);
+      await this.timer.wait(exchange.ended, this.quarter());
     }
   }
 

@@ -22,6 +22,7 @@ class Node {
     /** @type {boolean | undefined} whether its last request has succeeded */
     this.up = undefined;
     this.probeAt = 0;
+    this.probedAt = 0; // the start of its last probe in the background
     /** @type {Promise<void> | undefined} */
     this.probing = undefined;
     this.reported = false; // its failure is logged
@@ -155,6 +156,8 @@ class Nodes {
    */
   overdue(awaited) {
     this.refresh(PROBE_EVERY);
+    // A load balancer may have given the last probe to a stalled node too.
+    if (awaited && performance.now() - awaited.probedAt > this.timeout / 5) awaited.probing = undefined;
     this.probeEach((node) => node === awaited || performance.now() >= node.probeAt);
   }
 
@@ -184,6 +187,7 @@ class Nodes {
 
   /** @param {Node} node */
   async probeInBackground(node) {
+    node.probedAt = performance.now();
     const timer = new Timer(this.timeout, true);
     const { trouble } = await this.probe(node, timer, timer.timeout);
     const tooSlow = timer.spent > timer.timeout / 4; // a call would only have waited so long for the last node

@@ -98,8 +98,9 @@ class Attempts:
         try:
             yield Await(exchange, self._timer, self._quarter())
             if exchange.outcome is None and all(other.up is False for other in self._left[1:]):
-                yield from self._nodes.overdue(node)
-                yield Await(exchange, self._timer, self._timer.timeout)
+                while exchange.outcome is None and self._timer.left > 0:
+                    yield from self._nodes.overdue(node)
+                    yield Await(exchange, self._timer, self._quarter())
         except GeneratorExit:
             exchange.close()
             raise

@@ -84,6 +84,7 @@ class Node:
         self.up: bool | None = None  # whether its last request has succeeded, or None before the first
         self.probe_at = 0.0  # on the monotonic clock
         self.probing = False
+        self.probed_at = 0.0  # the start of its last probe in the background
         self.reported = False  # its failure is logged
 
     def request(self, method: str, path: str, headers: Headers, body: bytes = b"") -> Exchange:
@@ -187,6 +188,8 @@ class Nodes:
     def overdue(self, awaited: Node | None) -> Iterator[Spawn]:
         """Finds out whether any node responds, before the breaker would open. One lost request must not decide other calls."""
         self._refresh(PROBE_EVERY)
+        if awaited and time.monotonic() - awaited.probed_at > self._timeout / 5:
+            awaited.probing = False  # a load balancer may have given that probe to a stalled node too
         yield from self._probe_each(lambda node, now: node is awaited or now >= node.probe_at)
 
     def call_failed(self, cause: str) -> Iterator[Spawn]:
@@ -205,7 +208,7 @@ class Nodes:
         now = time.monotonic()
         for node in self._all():
             if not node.probing and is_due(node, now):
-                node.probing = True
+                node.probing, node.probed_at = True, now
                 yield Spawn(self._probe_in_background(node))
 
     def _probe_in_background(self, node: Node) -> Steps[None]:
