@@ -71,9 +71,12 @@ def default_tls() -> ssl.SSLContext:
     """Trusts the CA that TOKENRING_CA names, or else those of the system."""
     path = os.environ.get("TOKENRING_CA") or None
     try:
-        return ssl.create_default_context(cafile=path)
+        context = ssl.create_default_context(cafile=path)
     except OSError as error:
         raise ValueError(f"TOKENRING_CA: {path}: {error}: expected a file with a CA certificate in PEM") from None
+    # From Python 3.13 on, this flag refuses a CA without a key usage, which `openssl req -x509` makes and the nodes accept.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return context
 
 
 class Node:
@@ -119,7 +122,10 @@ class _Host:
     def refresh(self, max_age: float) -> None:
         if not self.resolving and time.monotonic() - self._resolved_at > (max_age if self.nodes else PROBE_PAUSE):
             self.resolving = True
-            threading.Thread(target=self._resolve, name="tokenring-resolve", daemon=True).start()
+            try:
+                threading.Thread(target=self._resolve, name="tokenring-resolve", daemon=True).start()
+            except RuntimeError:  # the interpreter is exiting
+                self._resolve()
 
     def _resolve(self) -> None:
         try:

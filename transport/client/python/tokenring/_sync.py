@@ -5,7 +5,7 @@ from __future__ import annotations
 import ssl
 import threading
 from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
 
 from ._check import Call, Costs, Keys, Limits, Result
 from ._errors import RateLimited
@@ -120,7 +120,8 @@ class Client(ClientBase):
             ended.set()
             self._run(self._core.leases.release_held(lease))
 
-        threading.Thread(target=renew, name="tokenring-renew", daemon=True).start()
+        with suppress(RuntimeError):  # the interpreter is exiting
+            threading.Thread(target=renew, name="tokenring-renew", daemon=True).start()
         return result, release
 
     def _run(self, steps: Steps[T]) -> T:
