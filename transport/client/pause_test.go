@@ -225,9 +225,20 @@ func TestRoundTripperPauses(t *testing.T) {
 	})
 }
 
+func TestRoundTripperPausesAfterA503WithATime(t *testing.T) {
+	withVendor(t, func(t *testing.T, c *client.Client, _ *wire) {
+		for after, paused := range map[string]time.Duration{"30": 30 * time.Second, "": 0, "soon": 0} {
+			check := client.Check{Limit: "tokens", Key: "k" + after}
+			if got := pausedAfter(t.Context(), t, c, check, vendorWith(503, "Retry-After", after)); got != paused {
+				t.Errorf("%q: paused for %v, expected %v", after, got, paused)
+			}
+		}
+	})
+}
+
 func TestRoundTripperSendsNoOtherPause(t *testing.T) {
 	withVendor(t, func(t *testing.T, c *client.Client, w *wire) {
-		for status, limit := range map[int]string{200: "tokens", 503: "tokens", 429: "apart"} {
+		for status, limit := range map[int]string{200: "tokens", 500: "tokens", 429: "apart"} {
 			got := pausedAfter(t.Context(), t, c, client.Check{Limit: limit, Key: "k"}, vendorWith(status, "Retry-After", "30"))
 			if checks := w.checks.Swap(0); got != 0 || checks != 2 {
 				t.Errorf("status %d with %s: paused for %v after %d checks, expected only the wait and the peek", status, limit, got, checks)

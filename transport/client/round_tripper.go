@@ -28,8 +28,8 @@ type RoundTripperConfig struct {
 //
 // If the response has the status 429 and a limit of the check has a max_pause, the transport pauses the key: see
 // [Client.Pause]. The length is that in the header retry-after-ms, or else in Retry-After, as seconds or as a date. If neither
-// is usable, it is one second. The response is then returned unchanged, and the request is not sent again. A pause that
-// fails is logged.
+// is usable, it is one second. A 503 pauses the key too, but only with a usable header. The response is then returned
+// unchanged, and the request is not sent again. A pause that fails is logged.
 func (c *Client) RoundTripper(config RoundTripperConfig) http.RoundTripper {
 	return &roundTripper{c, config}
 }
@@ -56,8 +56,8 @@ func (t *roundTripper) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	response, err := t.base().RoundTrip(r)
-	if err == nil && a.canPause && response.StatusCode == http.StatusTooManyRequests {
-		t.pause(r.Context(), check.clone(), retryAfter(response.Header))
+	if err == nil && a.canPause {
+		t.pause(r.Context(), check, pauseAfter(response))
 	}
 	return response, err
 }
@@ -68,12 +68,13 @@ func (t *roundTripper) pause(ctx context.Context, check Check, d time.Duration) 
 	if d == 0 {
 		return
 	}
+	check = check.clone()
 	check.Look, check.Pause = true, d
 	done := make(chan struct{})
 	go func() { // ends within Config.Timeout
 		defer close(done)
 		if _, err := t.client.Check(context.WithoutCancel(ctx), check); err != nil && t.client.mayComplain() {
-			t.client.log.Warn("the key was not paused after a 429", "error", err)
+			t.client.log.Warn("the key was not paused after a 429 or 503", "error", err)
 		}
 	}()
 	select {
@@ -89,8 +90,19 @@ const (
 	absurdPause = 366 * 24 * time.Hour
 )
 
-// retryAfter returns how long the headers of a 429 ask callers to wait. It is 0 only if they say so.
-func retryAfter(h http.Header) time.Duration {
+// pauseAfter returns the pause that a response calls for, or 0.
+func pauseAfter(r *http.Response) time.Duration {
+	switch r.StatusCode {
+	case http.StatusTooManyRequests:
+		return retryAfter(r.Header, defaultPause)
+	case http.StatusServiceUnavailable: // without a time, it may be the failure of a single server
+		return retryAfter(r.Header, 0)
+	}
+	return 0
+}
+
+// retryAfter returns how long some headers ask callers to wait, or the fallback if they do not say.
+func retryAfter(h http.Header, fallback time.Duration) time.Duration {
 	if d, ok := parseDelay(h.Get("Retry-After-Ms"), time.Millisecond); ok {
 		return d
 	}
@@ -99,7 +111,7 @@ func retryAfter(h http.Header) time.Duration {
 	}
 	date, err := http.ParseTime(h.Get("Retry-After"))
 	if err != nil {
-		return defaultPause
+		return fallback
 	}
 	now, err := http.ParseTime(h.Get("Date")) // the vendor's clock may differ from ours
 	if err != nil {
@@ -108,7 +120,7 @@ func retryAfter(h http.Header) time.Duration {
 	if d := date.Sub(now); d > 0 && d < absurdPause {
 		return d
 	}
-	return defaultPause
+	return fallback
 }
 
 // parseDelay parses a number of units, which may have a fraction.
