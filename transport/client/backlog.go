@@ -133,6 +133,11 @@ func (c *Client) deliverBacklog(ctx context.Context) {
 
 // endBacklog delivers what it can, and logs the rest.
 func (c *Client) endBacklog(ctx context.Context) {
+	if ctx.Err() != nil { // as is that of a program which a signal has stopped
+		lastChance, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.timeout)
+		defer cancel()
+		ctx = lastChance
+	}
 	c.deliverBacklog(ctx)
 	c.backlog.mu.Lock()
 	c.backlog.ended = true

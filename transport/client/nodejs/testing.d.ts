@@ -3,7 +3,7 @@
 import { Client, ClientOptions, Key } from "./index";
 
 export interface FakeOptions extends Pick<ClientOptions, "onFailure" | "logger"> {
-  /** The tokens of each key under some limits, which never refill. Other limits allow everything. */
+  /** The tokens of each key under some limits, which never refill: a wait for more rejects. Other limits allow everything. */
   limits?: Record<string, number>;
   /** The slots of each key under some concurrency limits. */
   slots?: Record<string, number>;

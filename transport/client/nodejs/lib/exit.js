@@ -10,13 +10,13 @@ const { Worker } = require("node:worker_threads");
 const SCRIPT = typeof __dirname === "string" ? `${__dirname}/exit-worker.js` : "";
 const STARTUP = 5000; // ms that the thread may need beyond the timeout
 
-/** @type {Map<Map<unknown, string>, Settings>} by the leases that a client holds */
+/** @type {Map<Set<string>, Settings>} by the leases that a client holds */
 const clients = new Map();
 
 /**
- * Releases the leases that are still in a map when the process exits, and returns whether it can. A thread cannot call the
+ * Releases the leases that are still in a set when the process exits, and returns whether it can. A thread cannot call the
  * application's fetch, and a bundle lacks the script.
- * @param {Settings} settings @param {Map<unknown, string>} held
+ * @param {Settings} settings @param {Set<string>} held
  */
 function releaseAtExit(settings, held) {
   if (settings.fetch || !existsSync(SCRIPT)) return false;
@@ -26,12 +26,12 @@ function releaseAtExit(settings, held) {
   return true;
 }
 
-/** @param {Settings} settings @param {Map<unknown, string>} held */
+/** @param {Settings} settings @param {Set<string>} held */
 function release({ urls, timeout, headers, ca, log }, held) {
   if (held.size === 0) return;
   const left = new Int32Array(new SharedArrayBuffer(4)).fill(-1);
   /** @type {Job} */
-  const workerData = { urls, timeout, headers, ca, leases: [...held.values()], left };
+  const workerData = { urls, timeout, headers, ca, leases: [...held], left };
   const loss = "slots could not be released at the exit, so they stay taken until their leases expire";
   try {
     new Worker(SCRIPT, { workerData, execArgv: [], env: {} });

@@ -21,8 +21,10 @@ class Leases {
   constructor(sender, track) {
     this.sender = sender;
     this.track = track;
-    /** @type {Map<Hold, string>} with the lease of each */
-    this.held = new Map();
+    /** @type {Set<Hold>} */
+    this.held = new Set();
+    /** @type {Set<string>} their leases, and those whose release an exit would cut off */
+    this.unreleased = new Set();
     /** @type {WeakSet<Hold>} */
     this.lapsed = new WeakSet();
   }
@@ -59,7 +61,9 @@ class Leases {
         if (!this.held.delete(hold)) return;
         clearInterval(timer);
         this.sender.denials.slotsReleased(call, decision);
-        if (await this.track(this.release(lease))) return;
+        const valid = await this.track(this.release(lease));
+        this.unreleased.delete(lease);
+        if (valid) return;
         this.sender.log.complain("a slot was lost before its work ended", new TokenringError("its lease has expired or was released"));
       },
       lapse: () => {
@@ -69,12 +73,14 @@ class Leases {
         this.renew(lease);
         timer = setTimeout(() => {
           this.held.delete(hold);
+          this.unreleased.delete(lease);
           this.sender.log.complain("a slot has expired", new TokenringError("its client has left, and its handler has not called res.end()"));
         }, lifetime);
         unref(timer);
       },
     };
-    this.held.set(hold, lease);
+    this.held.add(hold);
+    this.unreleased.add(lease);
     return hold;
   }
 
@@ -116,11 +122,11 @@ class Leases {
 
   /** Leaves running work its slots, until it ends or the process exits. The end of a lapsed one may never show, so that is released. */
   async close() {
-    await Promise.all([...this.held.keys()].map((hold) => this.lapsed.has(hold) && hold.release()));
-    if (this.held.size === 0 || this.sender.releaseAtExit(this.held)) return;
+    await Promise.all([...this.held].map((hold) => this.lapsed.has(hold) && hold.release()));
+    if (this.held.size === 0 || this.sender.releaseAtExit(this.unreleased)) return;
     const end = performance.now() + CLOSE_WAIT;
     while (this.held.size > 0 && performance.now() < end) await sleep(10);
-    await Promise.all([...this.held.keys()].map((hold) => hold.release()));
+    await Promise.all([...this.held].map((hold) => hold.release()));
   }
 }
 

@@ -27,7 +27,7 @@ class Sender {
     this.nodes = this.newNodes();
     this.checks = new Queue(MAX_CHECKS);
     this.settlements = new Queue(MAX_SETTLEMENTS);
-    this.leases = new Queue(Infinity);
+    this.leaseCalls = new Queue(Infinity);
     this.backlog = new Backlog(settings.log);
     this.denials = new Denials();
   }
@@ -46,7 +46,7 @@ class Sender {
     this.backlog.watch(() => this.backlog.deliver(this.nodes.breaker));
   }
 
-  /** @param {Map<unknown, string>} held */
+  /** @param {Set<string>} held */
   releaseAtExit(held) {
     return releaseAtExit(this.settings, held);
   }
@@ -113,7 +113,7 @@ class Sender {
    */
   async lease(method, lease) {
     this.nodes.breaker.admit();
-    return this.leases.run(new Timer(Infinity), () => this.sendLease(method, lease));
+    return this.leaseCalls.run(new Timer(Infinity), () => this.sendLease(method, lease));
   }
 
   /** @param {"PUT" | "DELETE"} method @param {string} lease */
