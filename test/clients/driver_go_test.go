@@ -53,10 +53,19 @@ func (g *goDriver) run(c command) reply {
 	if c.BusyMS > 0 {
 		go compute(time.Duration(c.BusyMS) * time.Millisecond)
 	}
+	if c.Cancelled {
+		cancelled, cancel := context.WithCancel(ctx)
+		cancel()
+		ctx = cancelled
+	}
 	switch c.Op {
+	case "exit": // a Go program runs nothing then
+		return reply{}
 	case "release":
 		return replyOf(goclient.Answer{}, cl.Release(ctx, earlier.(estimate).answer.Lease))
 	case "close":
+		ctx, cancel := context.WithTimeout(ctx, patient)
+		defer cancel()
 		return replyOf(goclient.Answer{}, cl.Close(ctx))
 	case "wait":
 		return replyOf(cl.WaitCheck(ctx, check))

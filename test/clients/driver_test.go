@@ -27,14 +27,15 @@ func TestMain(m *testing.M) { harness.Main(m) }
 // A command is one call of a client. The drivers in testdata read it as JSON.
 type command struct {
 	ID     int64         `json:"id"`
-	Op     string        `json:"op"`               // new, check, charge, refund, wait, pause, enter, leave, settle, release, close or address
+	Op     string        `json:"op"`               // new, check, charge, refund, wait, pause, enter, leave, settle, release, close, exit or address
 	Client int64         `json:"client,omitempty"` // the id of its new
 	Check  harness.Check `json:"check"`            // of a wait, MaxWaitMS is its timeout
 	Of     int64         `json:"of,omitempty"`     // of leave, settle and release: the id of the earlier command
 	Used   int64         `json:"used,omitempty"`
 	BusyMS int64         `json:"busy_ms,omitempty"` // for which the application computes once the call has begun
 
-	PauseMS int64 `json:"pause_ms"`
+	PauseMS   int64 `json:"pause_ms"`
+	Cancelled bool  `json:"cancelled,omitempty"` // its context or its task is cancelled
 
 	URLs      []string `json:"urls,omitempty"`
 	Policy    string   `json:"policy,omitempty"`

@@ -28,6 +28,7 @@ type balancer struct {
 	*httptest.Server
 	lose          atomic.Pointer[http.HandlerFunc] // responds to the next request that is no probe or dry run
 	down          atomic.Bool
+	loseProbe     atomic.Bool // swallows the next probe
 	conns, probes atomic.Int64
 }
 
@@ -39,7 +40,8 @@ func startBalancer(t *testing.T, n *harness.Node) *balancer {
 		if r.Method == http.MethodGet {
 			b.probes.Add(1)
 		}
-		if bytes.Contains(body, []byte(`lost"`)) {
+		lostProbe := r.Method == http.MethodGet && b.loseProbe.Swap(false)
+		if lostProbe || bytes.Contains(body, []byte(`lost"`)) {
 			<-r.Context().Done()
 			return
 		}
@@ -152,15 +154,16 @@ func TestDegradedEstimates(t *testing.T) {
 		for range 2 {
 			c.call("charge", take)
 		}
-		d.log.await(t, `(?s)(a charge of 100 for tokens (was not|may not have been) counted.*){2}`)
+		d.log.await(t, "charges and refunds are kept")
 		unsent := c.call("check", take)
-		c.settle(unsent, "tokens", 30) // it is not sent either, so it may be repeated
+		c.settle(unsent, "tokens", 30) // it is kept too, so its repeat below must not count
 		l, err := net.Listen("tcp", addr)
 		must(t, err)
 		defer l.Close()
 		go func() { _ = http.Serve(l, b.Config.Handler) }()
 		c.settle(unsent, "tokens", 30)
-		expect("all is charged if the estimate was never sent", 260)
+		c.run(command{Op: "close"})
+		expect("the kept charges, and all that was used if the estimate was never sent", 460)
 	})
 }
 

@@ -286,19 +286,6 @@ func TestLateTakesAreRefunded(t *testing.T) {
 	})
 }
 
-func TestCloseReleasesSlots(t *testing.T) {
-	n := startNode(t)
-	each(t, all, func(t *testing.T, d *driver) {
-		c := d.connect("raise", patient, n)
-		c.call("enter", check{Limit: "one", Key: "closed"})
-		held := peek(t, n, "one", d.key("closed")).Remaining
-		c.run(command{Op: "close"})
-		if free := peek(t, n, "one", d.key("closed")).Remaining; held != 0 || free != 1 {
-			t.Errorf("%d slots were free before the close and %d after it, expected 0 and 1", held, free)
-		}
-	})
-}
-
 func TestCAFromTheEnvironment(t *testing.T) {
 	long.Only(t)
 	cert, key, ca := certs.New(t).Issue(t, t.TempDir(), "node")

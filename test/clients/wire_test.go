@@ -27,6 +27,8 @@ type wire struct {
 	addr                string
 	requests, responses sync.RWMutex // locked while they are held back
 	delay               atomic.Int64 // of each response
+	conns               atomic.Int64 // that it has accepted
+	cut                 func()       // ends its connections, and refuses new ones
 }
 
 func startWire(t *testing.T, d *driver, n *harness.Node, addr string) *wire {
@@ -34,6 +36,8 @@ func startWire(t *testing.T, d *driver, n *harness.Node, addr string) *wire {
 	must(t, err)
 	t.Cleanup(func() { l.Close() })
 	w, port := &wire{addr: l.Addr().String()}, strings.TrimPrefix(d.urls(n)[0], "http://")
+	life, end := context.WithCancel(t.Context())
+	w.cut = func() { l.Close(); end() }
 	go func() {
 		for near, err := l.Accept(); err == nil; near, err = l.Accept() {
 			far, err := net.Dial("tcp", port)
@@ -41,7 +45,8 @@ func startWire(t *testing.T, d *driver, n *harness.Node, addr string) *wire {
 				near.Close()
 				continue
 			}
-			context.AfterFunc(t.Context(), func() { near.Close(); far.Close() })
+			w.conns.Add(1)
+			context.AfterFunc(life, func() { near.Close(); far.Close() })
 			go pass(near, far, &w.requests, new(atomic.Int64))
 			go pass(far, near, &w.responses, &w.delay)
 		}

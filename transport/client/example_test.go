@@ -103,13 +103,13 @@ func ExampleClient_Check_plans() {
 }
 
 // A call of an LLM needs one request, a concurrency slot, and a number of tokens that is only known afterwards. One
-// check reserves all three, with an estimate for the tokens. A second one settles the difference.
+// check reserves all three, with an estimate for the tokens. A second one settles the difference. The settlement and
+// the release take place even if the user has left, and the request's context has ended.
 func ExampleClient_Check_llmBudget() {
 	c, stop := connect()
 	defer stop()
-	ctx := context.Background()
 
-	complete := func(customer string, estimate int64, model func() (tokens int64)) error {
+	complete := func(ctx context.Context, customer string, estimate int64, model func() (tokens int64)) error {
 		reserved, err := c.Check(ctx, client.Check{
 			Limits: []string{"api", "llm-tokens", "llm-calls"}, Costs: []int64{1, estimate, 1}, Key: customer,
 		})
@@ -136,14 +136,32 @@ func ExampleClient_Check_llmBudget() {
 		return err
 	}
 	for _, tokens := range []int64{1500, 6000, 100} {
-		if err := complete("acme", 4000, func() int64 { return tokens }); err != nil {
-			fmt.Println(err)
+		browser, leave := context.WithCancel(context.Background())
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			model := func() int64 {
+				leave() // the user closes the page while the model runs
+				<-r.Context().Done()
+				return tokens
+			}
+			if err := complete(r.Context(), "acme", 4000, model); err != nil {
+				fmt.Println(err)
+				http.Error(w, err.Error(), http.StatusTooManyRequests)
+			}
+		}))
+		request, _ := http.NewRequestWithContext(browser, http.MethodGet, server.URL, nil)
+		if response, err := server.Client().Do(request); err == nil {
+			response.Body.Close()
 		}
+		server.Close() // waits for the handler
+		leave()
 	}
+	calls, _ := c.Check(context.Background(), client.Check{Limit: "llm-calls", Key: "acme", Look: true})
+	fmt.Println("free slots:", calls.Remaining)
 	// Output:
 	// used: 1500
 	// used: 7500
 	// denied by llm-tokens, with 2500 tokens left
+	// free slots: 2
 }
 
 // The service looks up the plan and the billing day in its own records. A client cannot choose them.

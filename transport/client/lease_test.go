@@ -162,6 +162,25 @@ func TestMiddlewareReleases(t *testing.T) {
 	})
 }
 
+func TestCloseWaitsForAHandler(t *testing.T) {
+	for work, expected := range map[time.Duration]time.Duration{3 * time.Second: 3 * time.Second, time.Minute: 5 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			port := alone(t, "1h")
+			c := client.NewLocal(port, client.Config{Logger: slog.New(slog.DiscardHandler)})
+			h := c.Middleware(client.HTTPConfig{Limit: "reports"})(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { time.Sleep(work) }))
+			go h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil))
+			synctest.Wait()
+			begin := time.Now()
+			err := c.Close(context.Background())
+			if took := time.Since(begin).Round(time.Second); err != nil || took != expected {
+				t.Errorf("with a handler of %v, Close took %v and returned %v, expected %v", work, took, err, expected)
+			}
+			free(t, client.NewLocal(port, client.Config{}), "192.0.2.1")
+			time.Sleep(work)
+		})
+	}
+}
+
 func TestInterceptorsRelease(t *testing.T) {
 	for name, c := range clients(t, "1h") {
 		t.Run(name, func(t *testing.T) {

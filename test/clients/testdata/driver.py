@@ -93,9 +93,19 @@ def run(c):
         respond(c, error)
 
 
+async def cancel(call):
+    """Cancels a call again and again, as anyio does. The end of asyncio.run then cancels all other tasks."""
+    task = asyncio.create_task(call)
+    while not task.done():
+        await asyncio.sleep(0)
+        task.cancel()
+
+
 async def run_async(c):
     try:
         outcome = start(c)
+        if c.get("cancelled"):
+            outcome = asyncio.to_thread(asyncio.run, cancel(outcome))
         respond(c, await outcome if asyncio.iscoroutine(outcome) else outcome)
     except Exception as error:
         respond(c, error)
@@ -104,8 +114,11 @@ async def run_async(c):
 loop = asyncio.new_event_loop()
 threading.Thread(target=loop.run_forever, daemon=True).start()
 running = []
-for line in sys.stdin:
+for command in map(json.loads, sys.stdin):
+    if command["op"] == "exit":
+        respond(command, None)
+        break
     if ASYNC:
-        running.append(asyncio.run_coroutine_threadsafe(run_async(json.loads(line)), loop))
+        running.append(asyncio.run_coroutine_threadsafe(run_async(command), loop))
     else:
-        threading.Thread(target=run, args=(json.loads(line),), daemon=True).start()
+        threading.Thread(target=run, args=(command,), daemon=True).start()

@@ -196,6 +196,28 @@ test("the fake client", async () => {
   assert.deepEqual(fake.calls.map((call) => [call.operation, call.costs]), [["check", [100]], ["refund", [70]]]);
 });
 
+test("a wait of the fake client without tokens", async () => {
+  const fake = new FakeClient({ limits: { vendor: 1 } }), both = { limit: ["api", "vendor"], key: "a" };
+  await fake.wait(both);
+  await assert.rejects(fake.wait({ ...both, timeout: 30e3 }), /waiting would not help/);
+  assert.equal((await fake.check(both)).headers["Retry-After"], "60");
+});
+
+test("with a fetch of the application, close waits for work, but not for ever", async (t) => {
+  const own = new Client({ urls, timeout: 60000, logger, fetch }), one = { limit: "one", key: "js-fetch" };
+  const free = async () => (await client.check({ ...one, cost: 0 })).remaining;
+  let now = performance.now();
+  t.mock.method(performance, "now", () => now);
+  await own.slot(one, async ({ lease }) => {
+    const closed = own.close();
+    await Promise.race([closed, new Promise((resolve) => setTimeout(resolve, 200))]);
+    assert.deepEqual([await free(), await own.renew(lease)], [0, true]);
+    now += 5001;
+    await closed;
+    assert.equal(await free(), 1);
+  });
+});
+
 test("the durations of a pause", async () => {
   const fake = new FakeClient(), sent = async (time) => (await fake.pause({ limit: "api", key: "k", ...time }), fake.calls.at(-1));
   const date = "Sun, 06 Nov 1994 08:49:37 GMT";

@@ -7,6 +7,7 @@ import gc
 import os
 import pickle
 import socket
+import ssl
 import threading
 import time
 import unittest
@@ -17,6 +18,7 @@ from wsgiref.validate import validator
 import tokenring
 from tokenring._breaker import Breaker
 from tokenring._check import result_of
+from tokenring._http import Endpoint
 from tokenring._sender import Sender
 from tokenring.testing import FakeClient
 
@@ -144,6 +146,32 @@ class Sync(unittest.TestCase):
             client._run(sender.backlog.deliver(sender.nodes.breaker))
             client.close()
         self.assertEqual((attempts, limiter.check("tokens", "order", cost=0).used), (["charge", "charge", "refund"], 6))
+
+    def test_no_threads_at_the_exit(self):
+        url = URL.replace("127.0.0.1", "localhost")
+        with mock.patch("threading.Thread.start", side_effect=RuntimeError("can't create new thread at interpreter shutdown")):
+            with tokenring.Client(url, timeout=60, on_failure="raise") as client, client.slot("one", "atexit"):
+                self.assertFalse(free("atexit"))
+            loop = asyncio.new_event_loop()
+            self.addCleanup(loop.close)
+            loop.run_until_complete(tokenring.AsyncClient(url).aclose())
+        self.assertTrue(free("atexit"))
+
+    def test_ca_needs_no_key_usage(self):
+        strict = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        strict.verify_flags |= ssl.VERIFY_X509_STRICT  # the default from Python 3.13 on
+        with mock.patch("ssl.create_default_context", return_value=strict):
+            tls = tokenring.Client("https://127.0.0.1")._core.settings.tls
+        self.assertEqual((tls.verify_flags & ssl.VERIFY_X509_STRICT, tls.verify_mode, tls.check_hostname), (0, ssl.CERT_REQUIRED, True))
+
+    def test_connections_of_a_burst_end(self):
+        endpoint = Endpoint("127.0.0.1", 1, None, "")
+        self.addCleanup(endpoint.close)
+        connections = [endpoint.connection() for _ in range(4)]
+        for connection, now in zip(connections, (0, 1, 20, 40)):
+            with mock.patch("tokenring._http.time", monotonic=lambda: now):
+                endpoint.keep(connection)
+        self.assertEqual([connection.sock.fileno() < 0 for connection in connections], [True, True, False, False])
 
     def test_block_fails(self):
         with self.assertRaises(ZeroDivisionError), limiter.slot("one", "fails"):
@@ -490,6 +518,13 @@ class Fake(unittest.TestCase):
             fake.pause("tokens", "b", 1)
         fake.reset()
         self.assertTrue(fake.check(both, "a"))
+
+    def test_wait_without_tokens(self):
+        fake = FakeClient({"vendor": 1})
+        fake.wait("vendor", "a")
+        with self.assertRaisesRegex(tokenring.RateLimited, "waiting would not help"):
+            fake.wait(["api", "vendor"], "a", timeout=30)
+        self.assertEqual(fake.check("vendor", "a").headers["Retry-After"], "60")
 
     def test_in_an_event_loop(self):
         async def work():
