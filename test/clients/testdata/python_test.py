@@ -413,6 +413,17 @@ def responding(status):
 
 
 class Middleware(unittest.TestCase):
+    def test_shutdown_of_the_server_frees_the_slot_of_a_background_task(self):
+        client = tokenring.AsyncClient(URL, timeout=60)
+
+        async def app(scope, receive, send):
+            async with client.slot("one", "lifespan"):
+                self.assertFalse(free("lifespan"))
+                await send({"type": "lifespan.shutdown.complete"})
+                self.assertTrue(free("lifespan"))
+
+        asyncio.run(asgi.RateLimitMiddleware(app, client)({"type": "lifespan"}, None, mock.AsyncMock()))
+
     def test_path_is_below_the_root(self):
         seen = []
         app = asgi.RateLimitMiddleware(responding(200), FakeClient(), choose=lambda request: seen.append(request.path) or tokenring.SKIP)

@@ -134,7 +134,7 @@ export class Client {
   renew(lease: string | undefined): Promise<boolean>;
   /** Gives whether the lease was still valid. It rejects with Unavailable if no node responds. */
   release(lease: string | undefined): Promise<boolean>;
-  /** Await it before the process exits. It releases the slots that are still held, and sends or logs the charges and refunds that are left. */
+  /** Await it before the process exits. It sends or logs the charges and refunds that are left. Running work keeps its slots. */
   close(): Promise<void>;
 }
 

@@ -96,6 +96,7 @@ def closing_at_shutdown(client: AsyncClient, send: Send) -> Send:
     """Wraps the `send` of a lifespan. The server would otherwise stop its event loop before the last releases have been sent."""
     async def send_after_closing(message: Message) -> None:
         if message["type"].startswith("lifespan.shutdown."):
+            await asyncio.to_thread(client._runner.exit)  # uvicorn ends by its signal, so atexit does not run
             await client.aclose()
         await send(message)
 
