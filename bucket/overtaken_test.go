@@ -20,6 +20,7 @@ func (o owner) stashed(cost int64, age time.Duration) []State {
 // A stashed refund cancels the usage that it has overtaken, even if the owner decides other checks meanwhile, and no later usage.
 func TestRefundOvertakesOwedUsage(t *testing.T) {
 	l, _ := LimitOf("quota month UTC", 0, 0, 100000)
+	l, _ = l.WithBilling(Billing{Keep: time.Hour})
 	for name, c := range map[string]struct {
 		play func(owner)
 		want int64
@@ -29,6 +30,20 @@ func TestRefundOvertakesOwedUsage(t *testing.T) {
 			o.Join(0, o.stashed(-99, time.Second))
 			o.take(1, 0)
 			o.Join(0, take)
+		}, 2},
+		"a stash that begins after the refund": {func(o owner) {
+			o.take(-99, 0)
+			o.Join(0, o.stashed(100, time.Second))
+		}, 1},
+		"each of two nodes has the refund of the other's take": {func(o owner) {
+			other := o.stashed(100-99, time.Second)
+			stash := New(Config{}).NewStash()
+			for _, cost := range []int64{-99, 100} {
+				stash.Record(&Take{Name: "api", Key: "k", Limit: l, Cost: cost, Charge: true, Age: time.Millisecond})
+				time.Sleep(time.Second)
+			}
+			stash.JoinInto(0, o.Store)
+			o.Join(0, other)
 		}, 2},
 		"an owed charge after a stashed refund": {func(o owner) {
 			o.Join(0, o.stashed(-99, time.Millisecond))

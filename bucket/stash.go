@@ -1,6 +1,9 @@
 package bucket
 
-import "math"
+import (
+	"math"
+	"time"
+)
 
 // NewStash returns the stash of s: a second, passive store for buckets that are set aside until their owner has merged
 // them, as after a network partition. It has room for all owned and replica buckets of s, and its memory and evictions
@@ -43,8 +46,13 @@ func (s *Store) Record(t *Take) bool {
 	if i < 0 && (s.replicaKeys.Load() >= 2*s.maxKeys || !s.budget.hasStashRoom()) {
 		return false
 	}
+	op, begin := *t, now.Clock.UnixNano()
+	if t.Limit.Billing().Keep > 0 {
+		op.Timeout = anyAge
+		begin -= int64(stashBackdating)
+	}
 	if sh.writer == 0 {
-		sh.writer = s.writers.next(t.Partition, now.Clock)
+		sh.writer = s.writers.next(t.Partition, begin)
 	}
 	s.setMarked(t.Partition, true)
 	sh.account.diverged = true
@@ -53,9 +61,19 @@ func (s *Store) Record(t *Take) bool {
 		s.replicaKeys.Add(1)
 		sh.insertFull(t, hash, 0, now)
 	}
-	sh.apply(i, t, now, new(Outcome))
+	sh.apply(i, &op, now, new(Outcome))
 	return true
 }
+
+// A take and its refund can reach different nodes, so a stash of billed usage must not depend on their order.
+const (
+	// anyAge lets a refund offset all later charges in the same stash. The node that has its take may have subtracted
+	// the refunds of those charges from it.
+	anyAge time.Duration = math.MaxInt64 / 2
+	// stashBackdating is how long before its first operation the writer of a stash begins, since a refund offsets only
+	// writers that have begun. It is below the 5 s after which a new owner compacts the counters of earlier writers.
+	stashBackdating = 3 * time.Second
+)
 
 // KeepsUsage records, until Forget, that a partition of a stash (buckets set aside for merging) has usage that no other
 // node has. Until it has been sent to its owner, evictions from it count as lost usage.

@@ -70,7 +70,7 @@ func (s *Store) sweepShard(partition int) int {
 		dropped++
 	}
 	if long && spare == 0 {
-		sh.writer = s.writers.next(partition, s.clock) // a new id for this owner lets the next sweep sum up all existing counters
+		sh.writer = s.writers.next(partition, s.clock.UnixNano()) // a new id for this owner lets the next sweep sum up all existing counters
 	}
 	return dropped
 }

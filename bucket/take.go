@@ -96,7 +96,7 @@ type Take struct {
 	// is the time since that response, and otherwise 0. Later refunds and resets may have arrived first.
 	Age time.Duration
 	// Timeout is the timeout for forwarding a check to its owner, and is set together with Age. Age does not include
-	// the time on the network, so the store allows this much for it.
+	// the time on the network, so the store allows this much for it. A node adds more if the operation may be a sum of several.
 	Timeout time.Duration
 	// Applied is set when a retry is recognized as a duplicate: it is the cost that the earlier attempt has charged,
 	// and Cost is then 0. If a refund has overtaken a late charge (see Age) and found no usage to cancel, it still

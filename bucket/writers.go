@@ -7,7 +7,6 @@ import (
 	"unique"
 
 	"github.com/tokenring/tokenring/bucket/internal/algo"
-	"github.com/tokenring/tokenring/bucket/internal/calendar"
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
@@ -32,9 +31,10 @@ func newWriters(partitions int) *writers {
 	return &writers{tag: rand.N(ledger.RandomBits), issued: make([]ledger.Writer, partitions)}
 }
 
-// next returns a new id under which to count the usage of a partition. The caller holds the partition's lock.
-func (w *writers) next(partition int, c *calendar.Clock) ledger.Writer {
-	w.issued[partition] = max(ledger.Writer(c.UnixNano())&^ledger.TagMask, w.issued[partition]+ledger.TagMask+1)
+// next returns a new id under which to count the usage of a partition from a date on, in Unix nanoseconds. The caller
+// holds the partition's lock.
+func (w *writers) next(partition int, from int64) ledger.Writer {
+	w.issued[partition] = max(ledger.Writer(from)&^ledger.TagMask, w.issued[partition]+ledger.TagMask+1)
 	return w.issued[partition] | w.tag
 }
 
@@ -58,7 +58,7 @@ func (s *Store) setWriter(partition int, w, flags ledger.Writer) {
 	if w != 0 {
 		return
 	}
-	sh.writer = s.writers.next(partition, s.clock) | flags
+	sh.writer = s.writers.next(partition, s.clock.UnixNano()) | flags
 	var from, to unique.Handle[algo.Rule]
 	for i := range sh.entries {
 		if b := &sh.entries[i]; b.Rule == from {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/internal/dedup"
+	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/ownership"
 	"github.com/tokenring/tokenring/ring"
 	"github.com/tokenring/tokenring/test/decisions"
@@ -213,4 +214,31 @@ func TestRefundOvertakesAChargeOnASlowLink(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Owed charges are delivered as one sum, which is dated by the last of them.
+func TestRefundOvertakesTheFirstOfSeveralCharges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPeers()
+		debtor, owner := cluster(t, Config{Peers: peersWithIDs{p}}, "b"), cluster(t, Config{})
+		set, err := limits.Parse([]byte("limits: [{name: daily, quota: 100/day, keep_usage: 1d}]"), limits.Allow)
+		if err != nil {
+			t.Fatal(err)
+		}
+		debtor.SetLimits(set)
+		owner.SetLimits(set)
+		charge := Check{Limit: "daily", Key: keyOf(t, debtor, "daily", "b"), Cost: 5, Charge: true}
+		time.Sleep(time.Hour) // so that the charges are of this period
+		owner.config.Store.(memoryStore).buckets.Claim(ring.Partition("daily", charge.Key))
+		p.set("b", failing(ErrDown))
+		debtor.one(t.Context(), charge)
+		owner.one(t.Context(), Check{Limit: "daily", Key: charge.Key, Cost: -3})
+		time.Sleep(time.Second)
+		debtor.one(t.Context(), charge)
+		p.set("b", owner.Take)
+		time.Sleep(30 * time.Second)
+		if a := owner.one(t.Context(), Check{Limit: "daily", Key: charge.Key}); a.Used != 7 {
+			t.Errorf("%d used, want 7", a.Used)
+		}
+	})
 }

@@ -106,7 +106,7 @@ func (n *Node) takeFromOwnStore(ctx context.Context, takes []bucket.Take, outs [
 			adaptToLimitKind(&takes[i])
 		}
 		if takes[i].Age > 0 {
-			takes[i].Timeout = n.config.Budget // a late operation may have been in transit for the sender's timeout, which equals this node's
+			takes[i].Timeout = n.ageSlack(takes[i].Limit)
 			n.witnessLate(set, &takes[i])
 		}
 	}

@@ -20,6 +20,19 @@ import (
 // settleInterval is how often this node tries to deliver the operations that it has answered without their owners.
 const settleInterval = 250 * time.Millisecond
 
+// nettingWindow is for how long a refund beyond the known usage of a billed quota offsets charges that become owed later.
+// Each node sums what it owes, so a late sum can stand for a take from the start of a failover.
+const nettingWindow = 5 * time.Second
+
+// ageSlack returns by how much an owed operation may be older than its Age says. That includes its time in transit, which
+// the sender's timeout bounds. All nodes have the same timeout.
+func (n *Node) ageSlack(l bucket.Limit) time.Duration {
+	if keepsUsage(l) {
+		return n.config.Budget + nettingWindow
+	}
+	return n.config.Budget
+}
+
 // settleOnce is one round of background work: it forgets old deduplication ids, delivers the operations that were
 // answered without their owners, cancels the takes of denied checks, and retries pending quota alerts.
 func (n *Node) settleOnce() {
