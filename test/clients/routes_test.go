@@ -66,6 +66,7 @@ func startRoutes(t *testing.T, name string, n *harness.Node, policy string, time
 	route("/fail", "quota", func(status int) bool { return status < 500 }, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
 	route("/download", "slots,quota", nil, limited("one", nil, func(http.ResponseWriter, *http.Request) { work() }))
 	route("/stacked/plain", "quota,window", nil, limited("tokens", func(status int) bool { return status != 429 }, innerRoute(c).ServeHTTP))
+	route("/stacked/fallback", "quota,window", nil, afterSubrequest(innerRoute(c)))
 	route("/", "large", nil, func(http.ResponseWriter, *http.Request) {})
 	server := httptest.NewServer(routes)
 	t.Cleanup(server.Close)

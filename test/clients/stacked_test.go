@@ -5,6 +5,7 @@ package clients
 import (
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"strconv"
 	"strings"
 	"testing"
@@ -22,10 +23,20 @@ func innerRoute(c *goclient.Client) http.Handler {
 		check.Cost, _ = strconv.ParseInt(r.Header.Get("X-Cost"), 10, 64) // the test sends numbers
 		return true
 	}
-	return c.Middleware(goclient.HTTPConfig{Choose: choose})(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		status, _ := strconv.Atoi(r.Header.Get("X-Status"))
-		w.WriteHeader(status)
-	}))
+	return c.Middleware(goclient.HTTPConfig{Choose: choose})(http.HandlerFunc(respondAsAsked))
+}
+
+func respondAsAsked(w http.ResponseWriter, r *http.Request) {
+	status, _ := strconv.Atoi(r.Header.Get("X-Status"))
+	w.WriteHeader(status)
+}
+
+// afterSubrequest responds whatever became of its subrequest, as a batch does.
+func afterSubrequest(inner http.Handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		inner.ServeHTTP(httptest.NewRecorder(), r)
+		respondAsAsked(w, r)
+	}
 }
 
 // Each route is below a check of "quota" and "window" without counts. /stacked/plain is also below one of "tokens" that counts no 429.
@@ -41,11 +52,14 @@ func (s service) stackedLimits(t *testing.T) {
 		{"failed closed", "plain", "undefined", 1, 200, 503, 1, 1},
 		{"invalid", "plain", "twenty", -1, 200, 400, 1, 1},
 		{"429 of the handler", "plain", "twenty", 1, 429, 429, 2, 1},
-		{"custom denial", "custom", "twenty", 21, 200, 402, 2, 1},
-		{"denial that is passed on", "soft", "twenty", 21, 200, 200, 3, 1},
-		{"served again", "plain", "twenty", 1, 200, 200, 4, 2},
+		{"served in spite of a denial", "fallback", "twenty", 21, 200, 200, 3, 1},
+		{"failed login in spite of a denial", "fallback", "twenty", 21, 401, 401, 4, 1},
+		{"custom denial", "custom", "twenty", 21, 200, 402, 4, 1},
+		{"denial that redirects", "fallback", "twenty", 21, 303, 303, 4, 1},
+		{"denial that is passed on", "soft", "twenty", 21, 200, 200, 5, 1},
+		{"served again", "plain", "twenty", 1, 200, 200, 6, 2},
 	} {
-		if s.name == "go" && c.route != "plain" {
+		if s.name == "go" && c.route == "custom" {
 			return // it has no option for denials
 		}
 		t.Log(c.name)
@@ -62,7 +76,7 @@ func (s service) stackedLimits(t *testing.T) {
 		if got.StatusCode != http.StatusForbidden {
 			t.Errorf("a WebSocket that is denied got %d", got.StatusCode)
 		}
-		awaitUsed(t, s.node, "quota", key, 4)
+		awaitUsed(t, s.node, "quota", key, 6)
 	}
 }
 

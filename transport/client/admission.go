@@ -12,11 +12,11 @@ type admission struct {
 	check   *Check
 	answer  *Answer
 	release func()      // has to be called when the handler has ended
-	outer   *admission  // the request's previous check of a quota
+	outer   *admission  // a gRPC call's previous check of a quota
 	refused atomic.Bool // by a later check
 }
 
-// admissionKey is the context key of a request's latest check of a quota.
+// admissionKey is the context key of a gRPC call's latest check of a quota.
 type admissionKey struct{}
 
 func admissionIn(ctx context.Context) *admission {
@@ -37,7 +37,7 @@ func (a *admission) attach(ctx context.Context) context.Context {
 	return context.WithValue(ctx, admissionKey{}, a)
 }
 
-// noteRefusal makes the earlier checks of a request refund their quotas.
+// noteRefusal makes the earlier checks of a gRPC call refund their quotas, if it then fails.
 func noteRefusal(ctx context.Context) {
 	for a := admissionIn(ctx); a != nil; a = a.outer {
 		a.refused.Store(true)
@@ -45,11 +45,11 @@ func noteRefusal(ctx context.Context) {
 }
 
 // responded refunds what does not count. It must be called at most once.
-func (a *admission) responded(counts bool) {
+func (a *admission) responded(counts, refused bool) {
 	switch {
 	case !counts:
 		a.client.refund(a.check, a.answer)
-	case a.refused.Load():
+	case refused:
 		a.client.refund(a.onlyQuotas(), a.answer)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -41,14 +42,36 @@ func TestStackedInterceptorsBillNoDenial(t *testing.T) {
 	})
 }
 
+func TestOnlyADenialThatReachesTheClientIsNotBilled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, port := nodeWith(t, saasLimits)
+		c := client.NewLocal(port, client.Config{})
+		choose := func(_ context.Context, _ string, check *client.Check) bool { check.Key = "batch"; return true }
+		outer, inner := client.GRPCConfig{Limit: "monthly", Choose: choose}, client.GRPCConfig{Limit: "hourly", Choose: choose}
+		buffered := http.TimeoutHandler(c.Middleware(client.HTTPConfig{Limit: "hourly"})(http.NotFoundHandler()), time.Minute, "")
+		for range 5 { // the last inner check is denied
+			_, _ = c.UnaryInterceptor(outer)(t.Context(), nil, &grpc.UnaryServerInfo{}, func(ctx context.Context, _ any) (any, error) {
+				_, _ = c.UnaryInterceptor(inner)(ctx, nil, &grpc.UnaryServerInfo{}, func(context.Context, any) (any, error) { return nil, nil })
+				return "served", nil
+			})
+			c.Middleware(client.HTTPConfig{Limit: "monthly"})(buffered).ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil))
+		}
+		for key, served := range map[string]int64{"batch": 5, "192.0.2.1": 4} {
+			if a, err := c.Check(t.Context(), client.Check{Limit: "monthly", Key: key, Look: true}); err != nil || a.Used != served {
+				t.Errorf("%s: %d are billed, expected %d: %v", key, a.Used, served, err)
+			}
+		}
+	})
+}
+
 func TestOuterMiddlewareSeesTheRouteBelowAQuota(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, port := nodeWith(t, saasLimits)
-		routes, r := http.NewServeMux(), httptest.NewRequest("GET", "/orders/1", nil)
-		routes.HandleFunc("/orders/{id}", func(http.ResponseWriter, *http.Request) {})
+		routes, r := http.NewServeMux(), httptest.NewRequest("GET", "/orders/1?page=2", nil)
+		routes.HandleFunc("/orders/{id}", func(_ http.ResponseWriter, r *http.Request) { r.FormValue("page") })
 		client.NewLocal(port, client.Config{}).Middleware(client.HTTPConfig{Limit: "monthly"})(routes).ServeHTTP(httptest.NewRecorder(), r)
-		if r.Pattern != "/orders/{id}" {
-			t.Errorf("the pattern is %q", r.Pattern)
+		if r.Pattern != "/orders/{id}" || r.PathValue("id") != "1" || !r.Form.Has("page") {
+			t.Errorf("the pattern is %q, the id %q and the form %v", r.Pattern, r.PathValue("id"), r.Form)
 		}
 	})
 }

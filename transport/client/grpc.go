@@ -45,7 +45,7 @@ type GRPCConfig struct {
 // defined, they are too old for costs or this service is no trusted caller, it passes with Allow
 // and fails with UNAVAILABLE otherwise.
 //
-// If a later middleware or interceptor of this package refuses the call, the quotas of this check are refunded. Its rates and
+// If the call fails because a later interceptor of this package refuses it, the quotas of this check are refunded. Its rates and
 // windows stay counted, unless Counts says otherwise.
 //
 // It panics if config.Limit cannot be the name of a limit.
@@ -65,7 +65,7 @@ func (c *Client) UnaryInterceptor(config GRPCConfig) grpc.UnaryServerInterceptor
 			ctx = admitted.attach(ctx)
 		}
 		response, err := handler(ctx, req)
-		admitted.responded(config.counts(err))
+		config.count(admitted, err)
 		return response, err
 	}
 }
@@ -87,7 +87,7 @@ func (c *Client) StreamInterceptor(config GRPCConfig) grpc.StreamServerIntercept
 			stream = streamWithContext{stream, admitted.attach(stream.Context())}
 		}
 		err = handler(srv, stream)
-		admitted.responded(config.counts(err))
+		config.count(admitted, err)
 		return err
 	}
 }
@@ -99,9 +99,12 @@ type streamWithContext struct {
 
 func (s streamWithContext) Context() context.Context { return s.ctx }
 
-// counts reports whether a call counts whose handler has returned this error, which may be nil.
-func (config GRPCConfig) counts(err error) bool {
-	return config.Counts == nil || config.Counts(status.Code(err))
+// count refunds what does not count of a call whose handler has returned this error, which may be nil.
+func (config GRPCConfig) count(admitted *admission, err error) {
+	code := status.Code(err)
+	counts := config.Counts == nil || config.Counts(code)
+	served := code == codes.OK || code == codes.Unauthenticated // the latter is a failed login
+	admitted.responded(counts, admitted.refused.Load() && !served)
 }
 
 // guardCall is guard for a call. The admission is nil if Choose skips the call.

@@ -1,11 +1,11 @@
 package client
 
 import (
-	"context"
 	"encoding/json"
 	"net/http"
 	"net/netip"
 	"strings"
+	"unsafe"
 
 	"github.com/tokenring/tokenring/transport/identity"
 )
@@ -42,7 +42,7 @@ type HTTPConfig struct {
 // Fail. If the nodes refuse to check it, because its limit is not defined, they are too old for costs or this service is
 // not a trusted caller, it passes with Allow and gets 503 otherwise.
 //
-// If a later middleware or interceptor of this package refuses the request, the quotas of this check are refunded. Its rates and
+// If the response is the refusal of a later middleware of this package, the quotas of this check are refunded. Its rates and
 // windows stay counted, unless Counts says otherwise.
 //
 // It panics if config.Limit cannot be the name of a limit.
@@ -63,28 +63,23 @@ func (c *Client) Middleware(config HTTPConfig) func(http.Handler) http.Handler {
 				return
 			}
 			defer admitted.release()
-			handler := next
-			if admitted.hasQuota() {
-				handler = withContext(admitted.attach(r.Context()), next)
-			}
+			responded := func(counts bool) { admitted.responded(counts, admitted.hasQuota() && isRefusal(w.Header())) }
 			if config.Counts == nil {
-				handler.ServeHTTP(w, r)
-				admitted.responded(true)
+				next.ServeHTTP(w, r)
+				responded(true)
 				return
 			}
-			serveCounting(handler, w, r, func(status int) { admitted.responded(config.Counts(status)) })
+			serveCounting(next, w, r, func(status int) { responded(config.Counts(status)) })
 		})
 	}
 }
 
-// withContext gives a handler another context. That copies the request, but outer middleware reads the route from the original, and the
-// server the uploaded files that it has to delete.
-func withContext(ctx context.Context, next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		inner := r.WithContext(ctx)
-		defer func() { r.Pattern, r.MultipartForm = inner.Pattern, inner.MultipartForm }()
-		next.ServeHTTP(w, inner)
-	})
+// refusalType is the Content-Type of a refusal. The address of its bytes marks the response, also if middleware copies the headers.
+// A mark in the context would be shared with subrequests, and needs a copy of the request, whose route and form outer middleware cannot see.
+var refusalType = strings.Clone("application/json")
+
+func isRefusal(h http.Header) bool {
+	return unsafe.StringData(h.Get("Content-Type")) == unsafe.StringData(refusalType)
 }
 
 // setHeader sets a header. Each of several middlewares adds its limits to RateLimit and RateLimit-Policy, the innermost first.
@@ -115,7 +110,7 @@ func (r *refusal) write(w http.ResponseWriter) {
 		} `json:"error"`
 	}
 	body.Error.Code, body.Error.Message = r.code, r.message
-	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Content-Type", refusalType)
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(r.http)
 	_ = json.NewEncoder(w).Encode(body) // fails when the client has gone

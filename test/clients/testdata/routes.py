@@ -1,9 +1,11 @@
 """The same limited routes in each framework. The header X-User stands for a login."""
 
 import asyncio
+import contextvars
 import gc
 import os
 import sys
+import threading
 import time
 
 from asgiref.sync import iscoroutinefunction, markcoroutinefunction
@@ -37,19 +39,20 @@ def inner_check(request):
 def stacked(app, kind):
     """Puts layers of plain middleware around a framework."""
     def deny_in_wsgi(environ, start_response):
-        start_response("402 Payment Required", [])
+        start_response(f"{402 if environ['PATH_INFO'] == '/stacked/custom' else environ['HTTP_X_STATUS']} Custom", [])
         return []
 
     async def deny_in_asgi(scope, receive, send):
-        await send({"type": "http.response.start", "status": 402})
+        status = 402 if scope["path"] == "/stacked/custom" else int(dict(scope["headers"])[b"x-status"])
+        await send({"type": "http.response.start", "status": status})
         await send({"type": "http.response.body"})
 
-    def only(path):
-        return lambda request: inner_check(request) if request.path == path else tokenring.SKIP
+    def only(*paths):
+        return lambda request: inner_check(request) if request.path in paths else tokenring.SKIP
 
     client, denied = (tokenring.Client(**CLIENT), deny_in_wsgi) if kind is tokenring.wsgi else (tokenring.AsyncClient(**CLIENT), deny_in_asgi)
     app = kind.RateLimitMiddleware(app, client, choose=only("/stacked/soft"), denied=app)
-    app = kind.RateLimitMiddleware(app, client, choose=only("/stacked/custom"), denied=denied)
+    app = kind.RateLimitMiddleware(app, client, choose=only("/stacked/custom", "/stacked/fallback"), denied=denied)
     return kind.RateLimitMiddleware(app, client, choose=outer_check)
 
 
@@ -65,6 +68,13 @@ def work():
     while not os.path.exists("end"):
         time.sleep(0.02)
     return "done"
+
+
+async def idle_beside_a_thread(seconds):
+    context = contextvars.copy_context()
+    threading.Thread(target=context.run, args=[time.sleep, 3600], daemon=True).start()  # nobody awaits it, so it holds no slot
+    open("working", "w").close()
+    await asyncio.sleep(seconds)
 
 
 def verify(password):
@@ -147,8 +157,7 @@ def set_up_django(adapt):
         return response
 
     async def idle(request):
-        open("working", "w").close()
-        await asyncio.sleep(3600 if django.VERSION >= (5,) else 0)  # earlier versions cancel nothing
+        await idle_beside_a_thread(3600 if django.VERSION >= (5,) else 0)  # earlier versions cancel nothing
         return HttpResponse()
 
     gc.disable()  # no slot may wait for a collection
@@ -228,8 +237,7 @@ def fastapi_app():
         await asyncio.to_thread(work)
 
     async def idle():
-        open("working", "w").close()
-        await asyncio.sleep(3600)
+        await idle_beside_a_thread(3600)
 
     app.add_api_route("/stacked/soft", served)
     for path, handler in {"/download": work, "/thread": thread, "/idle": idle}.items():

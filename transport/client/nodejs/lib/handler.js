@@ -51,4 +51,4 @@ function callBefore(target, name, first) {
   };
 }
 
-module.exports = { followHandler };
+module.exports = { callBefore, followHandler };

@@ -5,7 +5,7 @@ const { Proxies } = require("./address");
 const { Call, degradedResult, keyFor } = require("./check");
 const { coreOf } = require("./core");
 const { Refused, TokenringError, duration, expectFields, wrongType } = require("./errors");
-const { followHandler } = require("./handler");
+const { callBefore, followHandler } = require("./handler");
 const { noteTakes } = require("./settlements");
 const { LONGEST_WAIT, sleep } = require("./timer");
 
@@ -19,6 +19,15 @@ const LIMIT_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 
 /** @type {WeakSet<Res>} the responses to requests that a check has refused, whose earlier checks refund their quotas */
 const refused = new WeakSet();
+
+/**
+ * A success or a failed login is none: the application has gone on after the denial.
+ * @param {Res} res @param {number | undefined} status
+ */
+function isRefusal(res, status) {
+  const served = status !== undefined && (status < 300 || status === 304 || status === 401);
+  return refused.has(res) && !served;
+}
 
 /** The check of a request. */
 class RequestCall extends Call {
@@ -86,7 +95,7 @@ function rateLimit(options) {
    */
   async function refund(res, status, call, result) {
     const counted = isCounted(status);
-    if (counted && !refused.has(res)) return;
+    if (counted && !isRefusal(res, status)) return;
     call.refundsOnlyQuotas = counted;
     await core.track(core.settlements.refundTakes(result));
   }
@@ -129,7 +138,8 @@ function rateLimit(options) {
         core.returning(call, Promise.all([hold.release(), refund(res, status, call, result)]));
       };
       const hasQuota = [result, ...result.results].some((part) => part.period);
-      if (decision.lease || counts || hasQuota) followHandler(req, res, ended, hold.lapse);
+      if (decision.lease || counts) followHandler(req, res, ended, hold.lapse);
+      else if (hasQuota) callBefore(res, "end", () => refused.has(res) && ended(res.statusCode)); // a serverless socket has no events
       return true;
     }
     if (denied) {

@@ -149,6 +149,11 @@ def accepts(function: Callable[..., object], arguments: int) -> bool:
     return True
 
 
+def _is_served(status: int) -> bool:
+    """Whether a response is a success or a failed login, as when the application has caught a denial and gone on."""
+    return status < 300 or status in (304, 401)
+
+
 class _Bill:
     """Decides once what a request's check refunds."""
 
@@ -164,7 +169,8 @@ class _Bill:
         counts = self._counts(status) if self._counts else True
         if not isinstance(counts, bool):  # a function that returns nothing would turn the limit off
             raise TypeError(f"counts returned {type(counts).__name__}: expected True or False")
-        if counts and not self._verdict.refused:
+        refused = self._verdict.refused and not _is_served(status)
+        if counts and not refused:
             return None
         if counts:  # Only quotas bill, and have a period. Rates and windows guard against floods, also of refused requests.
             takes = self._result._unsettled
