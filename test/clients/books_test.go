@@ -56,6 +56,48 @@ func TestShortOutageLosesNothing(t *testing.T) {
 	})
 }
 
+// awaitOpenBreaker makes calls during an outage for longer than the timeout brief.
+func (c client) awaitOpenBreaker() {
+	c.call("check", check{Limit: "rps", Key: "any", Cost: cost(0)})
+	time.Sleep(brief)
+	c.call("check", check{Limit: "rps", Key: "any", Cost: cost(0)})
+}
+
+func TestCloseFindsANodeThatHasJustReturned(t *testing.T) {
+	long.Only(t)
+	firstPort := harness.FreePorts(t, len(all))
+	n := startNode(t)
+	each(t, all, func(t *testing.T, d *driver) {
+		addr := fmt.Sprint("127.0.0.1:", firstPort+slices.Index(all, d.name))
+		c := d.connectAt("allow", brief, addr)
+		c.awaitOpenBreaker()
+		c.call("charge", check{Limit: "tokens", Key: "returned", Cost: cost(7)})
+		startWire(t, d, n, addr)
+		c.run(command{Op: "close"})
+		if used := peek(t, n, "tokens", d.key("returned")).Used; used != 7 {
+			t.Errorf("%d tokens are used, expected 7", used)
+		}
+	})
+}
+
+func TestRefusedReleaseHoldsUpNoCharge(t *testing.T) {
+	long.Only(t)
+	n := startNode(t)
+	each(t, overHTTP, func(t *testing.T, d *driver) {
+		b := startBalancer(t, n)
+		b.refuseDelete.Store(true)
+		c := d.connectAt("allow", brief, b.Listener.Addr().String())
+		entered := c.call("enter", check{Limit: "one", Key: "refused"})
+		b.down.Store(true)
+		c.awaitOpenBreaker()
+		c.leave(entered)
+		c.call("charge", check{Limit: "tokens", Key: "refused", Cost: cost(7)})
+		b.down.Store(false)
+		awaitUsed(t, n, "tokens", d.key("refused"), 7)
+		d.log.await(t, "a slot could not be released")
+	})
+}
+
 // The other clients have no way to cancel these calls.
 func TestCancelledRequestChargesAndReleases(t *testing.T) {
 	n := startNode(t)

@@ -29,6 +29,7 @@ type balancer struct {
 	lose          atomic.Pointer[http.HandlerFunc] // responds to the next request that is no probe or dry run
 	down          atomic.Bool
 	loseProbe     atomic.Bool // swallows the next probe
+	refuseDelete  atomic.Bool
 	conns, probes atomic.Int64
 }
 
@@ -43,6 +44,10 @@ func startBalancer(t *testing.T, n *harness.Node) *balancer {
 		lostProbe := r.Method == http.MethodGet && b.loseProbe.Swap(false)
 		if lostProbe || bytes.Contains(body, []byte(`lost"`)) {
 			<-r.Context().Done()
+			return
+		}
+		if r.Method == http.MethodDelete && b.refuseDelete.Load() {
+			w.WriteHeader(http.StatusMethodNotAllowed)
 			return
 		}
 		if b.down.Load() {

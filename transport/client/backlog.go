@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 const maxBacklog = 10_000
@@ -129,6 +130,31 @@ func (c *Client) deliverBacklog(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// reconnectWait exceeds the longest pause between two attempts to open a stream.
+const reconnectWait = time.Second
+
+// awaitReconnect lets a closing client with a backlog find a node that has returned since the last attempt to connect.
+func (c *Client) awaitReconnect(ctx context.Context) {
+	patience := reconnectWait
+	if deadline, ok := ctx.Deadline(); ok {
+		patience = min(patience, time.Until(deadline)/2)
+	}
+	for end := time.Now().Add(patience); c.backlog.pending() && time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
+		for _, l := range c.allLinks() {
+			if l.Up() && !c.breaker.open.Load() {
+				return
+			}
+			l.conn.ResetConnectBackoff()
+		}
+	}
+}
+
+func (b *backlog) pending() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.entries) > 0 || b.delivering
 }
 
 // endBacklog delivers what it can, and logs the rest.

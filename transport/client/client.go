@@ -302,6 +302,7 @@ func (c *Client) Start() {
 func (c *Client) Close(ctx context.Context) error {
 	c.closeOnce.Do(func() {
 		c.awaitHolders(ctx)
+		c.awaitReconnect(ctx)
 		c.closed.Store(true)
 		c.ready()
 		c.end()

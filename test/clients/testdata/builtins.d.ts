@@ -69,6 +69,6 @@ declare module "node:https" {
 }
 declare const process: {
   env: Record<string, string | undefined>;
-  on(event: "exit", listener: () => void): void;
-  off(event: "exit", listener: () => void): void;
+  on(event: "beforeExit" | "exit", listener: () => void): typeof process;
+  off(event: "beforeExit" | "exit", listener: () => void): typeof process;
 };

@@ -1,5 +1,6 @@
 // What only the Node.js package has to get right. NODE is the URL of a node.
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { createRequire } from "node:module";
@@ -172,6 +173,18 @@ test("a full queue does not fail open", async () => {
   const { allowed, degraded } = await stalled.check(check);
   respond();
   assert.deepEqual([allowed, degraded, (await Promise.all(checks)).some((result) => result.degraded)], [false, true, false]);
+});
+
+test("a process that ends without close sends its backlog", async () => {
+  execFileSync(process.execPath, ["--input-type=module", "-e", `
+    import { Client } from "tokenring";
+    import cores from "./node_modules/tokenring/lib/core.js";
+    import errors from "./node_modules/tokenring/lib/errors.js";
+    const client = new Client({ urls: [process.env.NODE], timeout: 60000 });
+    Object.assign(cores.coreOf(client).sender.nodes.breaker, { openUntil: Infinity, outage: new errors.Unavailable("down", false) });
+    await client.charge({ limit: "tokens", key: "js-ended", cost: 7 });
+  `]);
+  assert.equal((await client.check({ limit: "tokens", key: "js-ended", cost: 0 })).used, 7);
 });
 
 test("the backlog keeps its order after a failure", async () => {

@@ -4,6 +4,7 @@ import asyncio
 import email.policy
 import email.utils
 import gc
+import multiprocessing
 import os
 import pickle
 import socket
@@ -146,6 +147,51 @@ class Sync(unittest.TestCase):
             client._run(sender.backlog.deliver(sender.nodes.breaker))
             client.close()
         self.assertEqual((attempts, limiter.check("tokens", "order", cost=0).used), (["charge", "charge", "refund"], 6))
+
+    def test_signal_handler_closes_during_a_close(self):
+        def interrupted():
+            client.close()
+            yield from ()
+            return True
+
+        client = tokenring.Client(URL, timeout=60)
+        client._core.sender.backlog.add(interrupted, "lost", ())
+        closing = threading.Thread(target=client.close, daemon=True)
+        closing.start()
+        closing.join(30)
+        self.assertFalse(closing.is_alive())
+
+    def test_interrupted_caller_charges_and_releases(self):
+        def advance(step):
+            if threading.current_thread() is threading.main_thread():
+                raise KeyboardInterrupt
+            real_advance(step)
+
+        real_advance = tokenring._threads._advance
+        with tokenring.Client(URL, timeout=60) as client:
+            lease = client.check("one", "interrupted").lease
+            with mock.patch("tokenring._threads._advance", advance):
+                self.assertRaises(KeyboardInterrupt, client.charge, "tokens", "interrupted", 7)
+                self.assertRaises(KeyboardInterrupt, client.release, lease)
+        self.assertEqual((limiter.check("tokens", "interrupted", cost=0).used, free("interrupted")), (7, True))
+
+    def test_end_of_a_multiprocessing_child(self):
+        def outlast_main():
+            threading.main_thread().join()
+            if free("child"):
+                os._exit(1)
+
+        def work(threads):
+            limiter.slot("one", "child").__enter__()
+            limiter.close()
+            for _ in range(threads):
+                threading.Thread(target=outlast_main).start()
+
+        for threads in 0, 1:
+            child = multiprocessing.get_context("fork").Process(target=work, args=(threads,))
+            child.start()
+            child.join()
+            self.assertEqual((child.exitcode, free("child")), (0, True))
 
     def test_no_threads_at_the_exit(self):
         url = URL.replace("127.0.0.1", "localhost")

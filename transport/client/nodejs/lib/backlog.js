@@ -13,6 +13,13 @@ function giveUpAll() {
   for (const backlog of unfinished) backlog.giveUp();
 }
 
+function flushAll() {
+  for (const backlog of unfinished) {
+    backlog.beforeExit?.();
+    backlog.beforeExit = undefined; // or the process would outlast the outage
+  }
+}
+
 class Backlog {
   /** @param {import("./settings").Log} log */
   constructor(log) {
@@ -24,6 +31,8 @@ class Backlog {
     /** @type {string[]} the keys of the charge that is being sent */
     this.sending = [];
     this.retrying = false;
+    /** @type {(() => Promise<void>) | undefined} the last attempt of a process that has nothing else to do */
+    this.beforeExit = undefined;
   }
 
   /**
@@ -34,7 +43,7 @@ class Backlog {
   add(send, loss, charged = []) {
     if (this.entries.length >= CAPACITY) return this.log.error(`${loss}: ${CAPACITY} others are waiting for a node to respond`);
     this.entries.push({ send, loss, charged });
-    if (unfinished.size === 0) process.on("exit", giveUpAll);
+    if (unfinished.size === 0) process.on("beforeExit", flushAll).on("exit", giveUpAll);
     unfinished.add(this);
   }
 
@@ -79,13 +88,23 @@ class Backlog {
     if (this.entries.length === 0) this.unwatch();
   }
 
+  /**
+   * Makes a last attempt, also if the breaker is open: a node may have returned since the last probe.
+   * @param {import("./nodes").Nodes} nodes
+   */
+  async flush(nodes) {
+    await this.delivering;
+    if (this.entries.length > 0 && nodes.breaker.isOpen) await nodes.anyResponds();
+    await this.deliver(nodes.breaker);
+  }
+
   giveUp() {
     for (const { loss } of this.entries.splice(0)) this.log.error(`${loss}: the client shut down before a node responded again`);
     this.unwatch();
   }
 
   unwatch() {
-    if (unfinished.delete(this) && unfinished.size === 0) process.off("exit", giveUpAll);
+    if (unfinished.delete(this) && unfinished.size === 0) process.off("beforeExit", flushAll).off("exit", giveUpAll);
   }
 }
 

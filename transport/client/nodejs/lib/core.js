@@ -136,7 +136,7 @@ class Core {
       await Promise.allSettled(this.unfinished);
       await this.leases.close();
     } while (this.unfinished.size > 0);
-    await this.sender.backlog.deliver(this.sender.nodes.breaker);
+    await this.sender.backlog.flush(this.sender.nodes);
     this.sender.backlog.giveUp();
     for (const exchange of this.late.keys()) exchange.close();
     this.sender.disconnect();

@@ -112,12 +112,24 @@ class Leases {
    * @param {string} lease
    */
   keep(lease) {
-    const deliver = () => this.sender.lease("DELETE", lease).then(() => true, (error) => {
-      if (error instanceof Unavailable) return false;
-      this.sender.log.complain(LOSS, error);
-      return true;
-    });
-    this.sender.keep(deliver, LOSS);
+    this.sender.keep(() => this.deliver(lease), LOSS);
+  }
+
+  /**
+   * Drops a release that keeps failing although a node responds, since it would hold up the whole backlog.
+   * @param {string} lease @returns {Promise<boolean>}
+   */
+  async deliver(lease, attempts = 3) {
+    try {
+      await this.sender.lease("DELETE", lease);
+    } catch (error) {
+      if (error instanceof Unavailable) {
+        if (!(await this.sender.reachable())) return false;
+        if (attempts > 1) return this.deliver(lease, attempts - 1);
+      }
+      this.sender.log.complain(LOSS, /** @type {Error} */ (error));
+    }
+    return true;
   }
 
   /** Leaves running work its slots, until it ends or the process exits. The end of a lapsed one may never show, so that is released. */

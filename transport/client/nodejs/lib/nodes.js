@@ -201,6 +201,17 @@ class Nodes {
     this.recovered();
   }
 
+  /** Probes one node after another, for one timeout in all. A response closes the breaker. */
+  async anyResponds() {
+    const timer = new Timer(this.timeout);
+    const nodes = await this.inTurn(timer);
+    for (const [at, node] of nodes.entries()) {
+      const { responded } = await this.probe(node, timer, timer.timeout * (at + 1) / nodes.length);
+      if (responded) return true;
+    }
+    return false;
+  }
+
   /**
    * Gives why the node is not ready, or "", and whether it has responded.
    * @param {Node} node @param {Timer} timer @param {number} until

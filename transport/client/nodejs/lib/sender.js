@@ -44,6 +44,11 @@ class Sender {
   keep(send, loss, charged) {
     this.backlog.add(send, loss, charged);
     this.backlog.watch(() => this.backlog.deliver(this.nodes.breaker));
+    this.backlog.beforeExit = () => this.backlog.flush(this.nodes);
+  }
+
+  async reachable() {
+    return !this.nodes.breaker.isOpen && this.nodes.anyResponds();
   }
 
   /** @param {Set<string>} held */

@@ -75,6 +75,10 @@ class FakeNode extends Sender {
     this.failing = false;
   }
 
+  async reachable() {
+    return !this.failing;
+  }
+
   reset() {
     this.calls = [];
     this.failing = false;

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from ._breaker import Breaker
 from ._errors import log
+from ._nodes import Nodes
 from ._steps import Sleep, Spawn, Steps
 
 CAPACITY = 10_000
@@ -28,6 +29,7 @@ class Backlog:
     def __init__(self) -> None:
         self._entries: deque[_Entry] = deque()
         self._sending: _Entry | None = None
+        self._deliverer: int | None = None  # the thread for which finish has _delivering
         self._delivering, self._retrying = threading.Lock(), threading.Lock()  # flags with an atomic test: nobody blocks on them
 
     def add(self, send: Callable[[], Steps[bool]], loss: str, charged: Sequence[str]) -> None:
@@ -57,19 +59,40 @@ class Backlog:
             yield Spawn(self.deliver(breaker), essential=True)
 
     def deliver(self, breaker: Breaker) -> Steps[None]:
+        if self._delivering.acquire(blocking=False):
+            try:
+                yield from self._send_all(breaker)
+            finally:
+                self._end_delivery()
+
+    def finish(self, nodes: Nodes) -> Steps[None]:
+        """Sends or logs all entries."""
+        if self._deliverer == threading.get_ident():  # a signal handler would wait for ever for the call that it has interrupted
+            yield from self._send_or_log(nodes)
+            return
         while not self._delivering.acquire(blocking=False):
             yield Sleep(0.01)
         try:
-            while not breaker.is_open and (entry := _next(self._entries)):
-                self._sending = entry
-                if not (yield from entry.send()):
-                    self._entries.appendleft(entry)  # a refund that overtook its charge would find nothing to refund
-                    return
+            self._deliverer = threading.get_ident()
+            yield from self._send_or_log(nodes)
         finally:
-            self._sending = None
-            self._delivering.release()
+            self._end_delivery()
 
-    def give_up(self) -> None:
+    def _end_delivery(self) -> None:
+        self._sending = self._deliverer = None
+        self._delivering.release()
+
+    def _send_all(self, breaker: Breaker) -> Steps[None]:
+        while not breaker.is_open and (entry := _next(self._entries)):
+            self._sending = entry
+            if not (yield from entry.send()):
+                self._entries.appendleft(entry)  # a refund that overtook its charge would find nothing to refund
+                return
+
+    def _send_or_log(self, nodes: Nodes) -> Steps[None]:
+        if self._entries and nodes.breaker.is_open:
+            yield from nodes.any_responds()  # one may have returned since the last probe
+        yield from self._send_all(nodes.breaker)
         while entry := _next(self._entries):
             log.error("%s: the client shut down before a node responded again", entry.loss)
 

@@ -100,5 +100,4 @@ class Core:
 
     def finish(self) -> Steps[None]:
         """Sends or logs what an outage has held back."""
-        yield from self.sender.backlog.deliver(self.sender.nodes.breaker)
-        self.sender.backlog.give_up()
+        yield from self.sender.backlog.finish(self.sender.nodes)

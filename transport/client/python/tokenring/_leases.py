@@ -69,11 +69,16 @@ class Leases:
         """Keeps a release even if it is in doubt, since it is harmless to repeat."""
         yield from self._sender.keep(partial(self._deliver, lease), _LOSS)
 
-    def _deliver(self, lease: str) -> Steps[bool]:
+    def _deliver(self, lease: str, attempts: int = 3) -> Steps[bool]:
+        """Drops a release that keeps failing although a node responds, since it would hold up the whole backlog."""
         try:
             yield from self._sender.lease("DELETE", lease)
-        except Unavailable:
-            return False
+        except Unavailable as error:
+            if not (yield from self._sender.reachable()):
+                return False
+            if attempts > 1:
+                return (yield from self._deliver(lease, attempts - 1))
+            self._sender.complain(_LOSS, error)
         except Refused as error:
             self._sender.complain(_LOSS, error)
         return True

@@ -233,6 +233,16 @@ class Nodes:
             node.up = True
         yield from self._recovered()
 
+    def any_responds(self) -> Steps[bool]:
+        """Probes one node after another, for one timeout in all. A response closes the breaker."""
+        timer = Timer(self._timeout)
+        nodes = yield from self.in_turn(timer)
+        for count, node in enumerate(nodes, 1):
+            _, responded = yield from self.probe(node, timer, timer.timeout * count / len(nodes))
+            if responded:
+                return True
+        return False
+
     def probe(self, node: Node, timer: Timer, until: float) -> Steps[tuple[str, bool]]:
         """Returns why the node is not ready, or "", and whether it has responded."""
         exchange = node.request("GET", "/readyz", [])

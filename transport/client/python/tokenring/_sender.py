@@ -50,6 +50,9 @@ class Sender:
         self.backlog.add(send, loss, charged)
         return self.backlog.watch(self._resume_backlog)
 
+    def reachable(self) -> Steps[bool]:
+        return not self.nodes.breaker.is_open and (yield from self.nodes.any_responds())
+
     def disconnect(self) -> None:
         """Ends the probes and closes the idle connections. A later call starts anew."""
         nodes, self.nodes = self.nodes, self._new_nodes()

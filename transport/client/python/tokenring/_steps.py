@@ -78,4 +78,5 @@ class TakeTurn:
 
 
 T = TypeVar("T")
-Steps = Generator[Await | Sleep | Spawn | TakeTurn, None, T]
+Step = Await | Sleep | Spawn | TakeTurn
+Steps = Generator[Step, None, T]

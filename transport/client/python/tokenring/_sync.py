@@ -55,20 +55,20 @@ class Client(ClientBase):
 
     def charge(self, limit: Limits, key: Keys, cost: Costs, *, plan: str | None = None, anchor_day: int | None = None) -> Result:
         """Counts tokens that are spent already, even beyond the limit. It is never sent twice."""
-        return self._run(self._core.settlements.send(Call(limit, key, cost, plan, anchor_day, charge=True)))
+        return self._finish(self._core.settlements.send(Call(limit, key, cost, plan, anchor_day, charge=True)))
 
     def refund(
         self, limit: Limits, key: Keys, cost: Costs = 1, *, plan: str | None = None, anchor_day: int | None = None, period: str | None = None,
     ) -> Result:
         """Returns tokens. With the period of the result that took them, a quota's next period is not credited. It is never sent twice."""
-        return self._run(self._core.settlements.send(Call(limit, key, cost, plan, anchor_day, refunds=True, period=period)))
+        return self._finish(self._core.settlements.send(Call(limit, key, cost, plan, anchor_day, refunds=True, period=period)))
 
     def settle(self, estimate: Result, used: int, *, limit: str | None = None) -> Result | None:
         """Charges or refunds the difference between an allowed check and what was used. It returns None if nothing is due.
 
         limit names one of several. A degraded estimate is not refunded, since it may not have been counted.
         """
-        return self._run(self._core.settlements.settle(estimate, used, limit))
+        return self._finish(self._core.settlements.settle(estimate, used, limit))
 
     def wait(self, limit: Limits, key: Keys, *, cost: Costs = 1, plan: str | None = None, timeout: float | None = None) -> Result:
         """Sleeps until the tokens of a rate are there. If that would take more than timeout seconds, it raises RateLimited at once.
@@ -102,7 +102,7 @@ class Client(ClientBase):
 
     def release(self, lease: str | None) -> bool:
         """Releases the lease of a check, and returns whether it was still valid. It raises Unavailable if no node responds."""
-        return self._run(self._core.leases.send("DELETE", lease))
+        return self._finish(self._core.leases.send("DELETE", lease))
 
     def _hold(self, call: Call) -> tuple[Result, Callable[[], None]]:
         """Runs a check, and renews its lease until the function is called, which may happen twice."""
@@ -118,7 +118,7 @@ class Client(ClientBase):
 
         def release() -> None:
             ended.set()
-            self._run(self._core.leases.release_held(lease))
+            self._finish(self._core.leases.release_held(lease))
 
         with suppress(RuntimeError):  # the interpreter is exiting
             threading.Thread(target=renew, name="tokenring-renew", daemon=True).start()
@@ -126,6 +126,9 @@ class Client(ClientBase):
 
     def _run(self, steps: Steps[T]) -> T:
         return self._runner.run(steps)
+
+    def _finish(self, steps: Steps[T]) -> T:
+        return self._runner.run(steps, essential=True)
 
 
 class _Slot(AbstractContextManager[Result]):

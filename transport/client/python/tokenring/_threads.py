@@ -9,18 +9,21 @@ import atexit
 import os
 import selectors
 import socket
+import sys
 import threading
 import time
 import weakref
 from concurrent import futures
 from contextlib import suppress
+from functools import cache
 
 from ._core import Core
+from ._errors import Error
 from ._http import FAILURES, READ_SIZE, Connection, Exchange
 from ._queue import MAX_IN_FLIGHT
 from ._sender import Sender
 from ._settings import Settings
-from ._steps import LANES, Await, Sleep, Spawn, Steps, T
+from ._steps import LANES, Await, Sleep, Spawn, Step, Steps, T
 from ._turns import Turns
 
 
@@ -39,27 +42,45 @@ class Runner:
         """Parent and child of a fork would read each other's responses, and repeat each other's charges."""
         return self if self._pid == os.getpid() else Runner(self.core.forked())
 
-    def run(self, steps: Steps[T]) -> T:
-        try:
-            while True:
+    def run(self, steps: Steps[T], essential: bool = False) -> T:
+        """Essential steps go on in the background if their caller is interrupted, as by gevent or a signal."""
+        while True:
+            try:
                 step = next(steps)
-                if isinstance(step, Await):
-                    _advance(step)
-                elif isinstance(step, Sleep) and step.until:
-                    futures.wait([step.until], step.seconds)
-                elif isinstance(step, Sleep):
-                    time.sleep(step.seconds)
-                elif isinstance(step, Spawn):
-                    self.spawn(step)
+            except StopIteration as stop:
+                value: T = stop.value
+                return value
+            try:
+                self._carry_out(step)
+            except BaseException:
+                sent = isinstance(step, Await) and step.exchange.sent  # going on could write the request twice
+                if essential and not sent:
+                    self.spawn(Spawn(self._go_on(step, steps), essential=True))
                 else:
-                    turns = self._turns[step.lane]
-                    turns.acquire()
-                    step.end = turns.release
-        except StopIteration as stop:
-            value: T = stop.value
-            return value
-        finally:
-            steps.close()
+                    steps.close()
+                raise
+
+    def _carry_out(self, step: Step) -> None:
+        if isinstance(step, Await):
+            _advance(step)
+        elif isinstance(step, Sleep) and step.until:
+            futures.wait([step.until], step.seconds)
+        elif isinstance(step, Sleep):
+            time.sleep(step.seconds)
+        elif isinstance(step, Spawn):
+            self.spawn(step)
+        else:
+            turns = self._turns[step.lane]
+            turns.acquire()
+            step.end = turns.release
+
+    def _go_on(self, interrupted: Step, steps: Steps[T]) -> Steps[None]:
+        if not isinstance(interrupted, Spawn):  # whose thread has started
+            yield interrupted
+        try:
+            yield from steps
+        except Error as error:
+            self.core.sender.complain("an interrupted operation failed", error)
 
     def spawn(self, step: Spawn) -> None:
         def run() -> None:
@@ -75,17 +96,21 @@ class Runner:
                 self._essential.add(thread)
 
     def close(self) -> None:
+        _watch_child(os.getpid())
         self.run(self.core.await_late())
-        for thread in list(self._essential):
-            thread.join()
-        self.run(self.core.finish())
+        self._finish()
         self.core.sender.disconnect()
 
     def exit(self) -> None:
         """Releases the slots of the work that ends with the process, such as that of daemon threads."""
         if self._pid == os.getpid():  # after a fork, they are still the parent's
             self.run(self.core.leases.release_all())
-            self.run(self.core.finish())
+            self._finish()
+
+    def _finish(self) -> None:
+        for thread in list(self._essential):
+            thread.join()
+        self.run(self.core.finish())
 
 
 _runners: weakref.WeakSet[Runner] = weakref.WeakSet()
@@ -95,6 +120,32 @@ _runners: weakref.WeakSet[Runner] = weakref.WeakSet()
 def _exit() -> None:
     for runner in list(_runners):
         runner.exit()
+
+
+@cache
+def _watch_child(pid: int) -> None:
+    """A forked child of multiprocessing ends without _exit, but runs that module's finalizers."""
+    multiprocessing = sys.modules.get("multiprocessing")
+    if multiprocessing and multiprocessing.parent_process():
+        multiprocessing.util.Finalize(None, _exit_child, exitpriority=0)
+
+
+def _exit_child() -> None:
+    """Finalizers may run before the process waits for its threads, whose work keeps its slots."""
+    def exit_last() -> None:
+        while others := _awaited_threads():
+            others[0].join()
+        _exit()
+
+    if _awaited_threads():
+        threading.Thread(target=exit_last, name="tokenring-exit", daemon=False).start()
+    else:
+        _exit()
+
+
+def _awaited_threads() -> list[threading.Thread]:
+    exiting = threading.current_thread(), threading.main_thread()
+    return [thread for thread in threading.enumerate() if thread not in exiting and not thread.daemon and thread.is_alive()]
 
 
 class ClientBase:

@@ -131,6 +131,10 @@ class _FakeNode(Sender):
     def forked(self) -> Sender:
         return self
 
+    def reachable(self) -> Steps[bool]:
+        yield from ()
+        return not self.failing
+
     def send(self, call: Call, request: Request, timer: Timer) -> Steps[Result]:
         self.calls.append(_record(call))
         yield from self._reach()
