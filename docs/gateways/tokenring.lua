@@ -1,6 +1,7 @@
 -- http-request lua.tokenring LIMIT: checks the request against a limit. Sets txn.tokenring to
 -- allowed, denied or undecided (no node responded, or the limit is not defined), and sets one
 -- variable for each rate limit header. Sends txn.tokenring_plan, if it is set, as X-Plan.
+-- http-request use-service lua.tokenring-deny: responds with 429.
 -- lua.tokenring-end, as a sample fetch or an http-response action: releases the slot of a
 -- concurrency limit, if one was acquired.
 
@@ -73,6 +74,12 @@ core.register_action("tokenring", {"http-req"}, function(txn, limit)
         end
     end
 end, 1)
+
+core.register_service("tokenring-deny", "http", function(applet)
+    applet:set_status(429)
+    applet:add_header("content-length", "0")
+    applet:start_response()
+end)
 
 local function release(txn)
     local leases = txn:get_var("txn.tokenring_lease") or ""

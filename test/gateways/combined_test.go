@@ -39,6 +39,27 @@ func TestNginxKeepsTheSitesBoundOnConnections(t *testing.T) {
 	}
 }
 
+func TestNginxProxyKeepsRedirectsAndCookies(t *testing.T) {
+	s := nginxProxy("proxy_cookie_path / /app/;", "absolute_redirect off; location /app/ { proxy_pass http://LIMITER/; }")
+	s.changes[" # your application"] = "location /files { alias DIR; }"
+	g := s.open(t, startRecorder(t).addr, "default")
+	for _, c := range []struct{ path, header, want string }{
+		{"/app/moved", "Location", "/app/new"}, {"/app/moved", "Set-Cookie", "a=b; Path=/app/"}, {"/files", "Location", "/files/"},
+	} {
+		if got := sendRaw(t, stranger, g.addr, "GET "+c.path).Header.Get(c.header); got != c.want {
+			t.Errorf("%s got %s %q, want %q", c.path, c.header, got, c.want)
+		}
+	}
+}
+
+func TestHAProxyKeepsDenialsOutOfCaches(t *testing.T) {
+	rule := map[string]string{"    default_backend": "    http-response set-header Cache-Control max-age=60\n    default_backend"}
+	got := sendRaw(t, stranger, servers[2].startClosed(t, startDenyingNode(t), rule).addr, "GET /")
+	if got.Status != http.StatusTooManyRequests || got.Header.Get("Cache-Control") != "no-store" {
+		t.Errorf("got %d %v", got.Status, got.Header)
+	}
+}
+
 // Most tests run only nginx-site.conf, so the other file has to call the nodes with the same lines.
 func TestNginxFilesCheckAlike(t *testing.T) {
 	site, proxy := readDoc(t, "gateways/nginx-site.conf"), readDoc(t, "gateways/nginx-proxy.conf")

@@ -88,6 +88,9 @@ func siteApplication(w http.ResponseWriter, r *http.Request) {
 		}
 	case "/crash":
 		panic(http.ErrAbortHandler)
+	case "/moved":
+		w.Header().Set("Set-Cookie", "a=b; Path=/")
+		http.Redirect(w, r, fmt.Sprint("http://", r.Context().Value(http.LocalAddrContextKey), "/new"), http.StatusFound)
 	case "/download":
 		w.Header().Set("X-Accel-Redirect", "/sorry")
 	case "/events":
@@ -260,6 +263,8 @@ func sites() map[string]site {
 	}
 	files := nginxProxy(nginxRules, "proxy_cache off;")
 	files.changes["proxy_pass http://127.0.0.1:3000;"], files.visits = "root DIR; try_files /passwords =404;", accessVisits
+	rewritten := nginxPasted("", "", "location /staff {"+nginxStaff+"empty_gif; }", []visit{{path: "/team", status: 401}})
+	rewritten.changes["satisfy all;"] = "rewrite ^/team$ /staff last; satisfy all;"
 	return map[string]site{
 		"nginx-proxy, files":           files,
 		"nginx-proxy, rules in http":   nginxProxy(nginxRules+nginxRate, "limit_req zone=all burst=100 nodelay;"),
@@ -268,6 +273,7 @@ func sites() map[string]site {
 			nginxUpgrade+"client_max_body_size 3m; location /closed { deny all; }", trafficVisits),
 		"nginx-site, satisfy in http":     nginxPasted(nginxStaff, "", "", []visit{{path: "/", status: 403}, {path: "/", method: "OPTIONS", status: 403}}),
 		"nginx-site, satisfy in server":   nginxPasted("", nginxStaff, "", []visit{{path: "/", status: 403}}),
+		"nginx-site, rewrite to a nested": rewritten,
 		"nginx-site, satisfy in a nested": nginxPasted("", "", "location /staff {"+nginxStaff+"empty_gif; }", staffRefusals),
 		"nginx-site, nested with a password": nginxPasted("", "auth_basic staff; auth_basic_user_file DIR/passwords;",
 			"location /staff { satisfy all; set $tokenring_on $server_port; empty_gif; }", slices.Concat(staffRefusals, accessVisits[1:2])),
@@ -278,8 +284,9 @@ func sites() map[string]site {
 		"caddy": {servers[1], map[string]string{caddyLine: caddySite + caddyLine}, allVisits},
 		"caddy, handle blocks": {servers[1], map[string]string{caddyLine: caddySite +
 			"handle /staff {\nimport tokenring\nimport application\n}\nroute /account {\nimport tokenring\n}\n" + caddyLine}, allVisits},
-		"haproxy, rules first": haproxy("    # Behind another proxy", haproxySite),
-		"haproxy, rules last":  haproxy("    default_backend", "    http-request allow if { src "+office+" }"+haproxySite),
+		"haproxy, http-response": {servers[2], map[string]string{"    default_backend": "    http-response set-header X-Frame-Options DENY\n    default_backend"}, trafficVisits[3:]},
+		"haproxy, rules first":   haproxy("    # Behind another proxy", haproxySite),
+		"haproxy, rules last":    haproxy("    default_backend", "    http-request allow if { src "+office+" }"+haproxySite),
 	}
 }
 
