@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
+	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/usage"
 )
 
@@ -97,11 +99,43 @@ func (c *cluster) allowers(e *entry) (all []*process) {
 	return all
 }
 
+// A forwardLog has the billed usage that a process has sent. Its routes do not show an owner that came and went during one check.
+type forwardLog struct {
+	mu  sync.Mutex
+	all []forward
+}
+
+type forward struct {
+	key string
+	to  uint64
+	at  time.Time
+}
+
+func (l *forwardLog) note(to uint64, takes []bucket.Take) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, t := range takes {
+		if t.Cost > 0 && t.Limit.Billing().Keep > 0 {
+			l.all = append(l.all, forward{t.Key, to, time.Now()})
+		}
+	}
+}
+
+// has reports whether usage of an operation's key was sent to a process during its check.
+func (l *forwardLog) has(e *entry, to uint64) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.ContainsFunc(l.all, func(f forward) bool {
+		return f.key == e.key && f.to == to && !f.at.Before(e.at) && !f.at.After(e.answered)
+	})
+}
+
 // custodians returns the processes that have had an operation, or were sent it for its partition.
 func (c *cluster) custodians(e *entry) []*process {
 	all := slices.Concat(c.allowers(e), e.lostWith)
 	for _, p := range c.processes {
-		if e.known == owed && slices.Contains(e.sentTo, p.boot) {
+		wasSent := slices.Contains(e.sentTo, p.boot) || e.origin.forwards.has(e, p.boot)
+		if e.known == owed && wasSent {
 			all = append(all, p)
 		}
 	}

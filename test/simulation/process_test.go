@@ -86,6 +86,8 @@ type process struct {
 	stopping         time.Time // when its graceful stop began
 	observed
 	ending
+
+	forwards forwardLog
 }
 
 // A sighting is the last gossip from a member.

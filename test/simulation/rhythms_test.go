@@ -76,6 +76,7 @@ type stallingPeers struct {
 }
 
 func (s stallingPeers) Take(ctx context.Context, within time.Duration, to node.Peer, takes []bucket.Take, outs []bucket.Outcome) {
+	s.process.forwards.note(to.Boot, takes)
 	if b := s.process.beat.Load(); b != nil && time.Until(b.begin) < within {
 		within += max(min(time.Until(b.end), b.end.Sub(b.begin)), 0)
 	}
