@@ -267,7 +267,7 @@ func (l *Lister) open(set *limits.Set, f Filter, q Query) (cursor, []Gap, error)
 }
 
 // addBegins completes rows that lack the begin of their period: older releases did not store it in Redis for a plain quota.
-// Such a period has no billing day, whatever the limit has now. start is that of the export, in Unix nanoseconds.
+// That quota had no billing day, so a billing day of the current limit is ignored. start is when the export began, in Unix nanoseconds.
 func addBegins(rows []bucket.KeyUsage, set *limits.Set, name string, start int64) {
 	for i := range rows {
 		row := &rows[i]

@@ -31,7 +31,7 @@ func respondAsAsked(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(status)
 }
 
-// afterSubrequest responds whatever became of its subrequest, as a batch does.
+// afterSubrequest calls inner and discards its response. Like a batch endpoint, it then sends a status of its own.
 func afterSubrequest(inner http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		inner.ServeHTTP(httptest.NewRecorder(), r)

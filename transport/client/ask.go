@@ -26,7 +26,8 @@ func (c *Client) ask(ctx context.Context, checks []Check, answers []Answer) (o o
 	open := make([]int, 0, len(checks))
 	var behind []int // refunds that have to follow a charge in the backlog
 	for i := range checks {
-		switch answers[i].Err = checks[i].validate(); {
+		answers[i].Err = checks[i].validate()
+		switch {
 		case answers[i].Err != nil:
 		case !checks[i].kept && c.overtakes(&checks[i]):
 			behind = append(behind, i)

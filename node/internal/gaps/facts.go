@@ -51,8 +51,8 @@ const (
 
 	// maxClockSkew is how far ahead the date of another node can be. Each may be off the median by the tolerance.
 	maxClockSkew = 3 * int64(clocks.Tolerance)
-	// Foresight is how far in the future an omission may end.
-	Foresight = time.Minute
+	// foresight is how far in the future an omission may end.
+	foresight = time.Minute
 	// maxDate lies after all facts.
 	maxDate = math.MaxInt64 / 2
 	// minDate is the earliest date, since 0 is none.
@@ -61,7 +61,7 @@ const (
 
 func (r *Register) isFuture(date int64) bool { return date > r.date()+maxClockSkew }
 
-func (o omission) liesBeyond(date int64) bool { return o.To > date+maxClockSkew+int64(Foresight) }
+func (o omission) liesBeyond(date int64) bool { return o.To > date+maxClockSkew+int64(foresight) }
 
 func (r *Register) touchFacts() {
 	r.version++
