@@ -79,8 +79,8 @@ func newRoot() *cobra.Command {
 		Example: `  tokenring serve
   tokenring cluster --nodes 3
   tokenring check user:123`,
-	}, newInit(), newServe(), newReference(), newCluster(), newCheck(), newHealth(), newDoctor(), newMembers(), newRing(), newLimits(),
-		newKey(), newTop(), newEvents(), newUsage(), newGaps(), newKeyring(), newBackup(), newRename(), newValidate(), newBench(), newVersion())
+	}, newInit(), newServe(), newReference(), newCluster(), newCheck(), newHealth(), newDoctor(), newProbe(), newMembers(), newRing(),
+		newLimits(), newKey(), newTop(), newEvents(), newUsage(), newGaps(), newKeyring(), newBackup(), newRename(), newValidate(), newBench(), newVersion())
 	addVersionFlag(root)
 	root.CompletionOptions.SetDefaultShellCompDirective(cobra.ShellCompDirectiveNoFileComp)
 	addHelp(root)

@@ -1,0 +1,78 @@
+package probe
+
+import "slices"
+
+// evasions returns a finding for each kind of forgery that the site has been shown to believe.
+func (p *probe) evasions() (found []Finding) {
+	for _, f := range p.forgeries {
+		known := slices.ContainsFunc(found, func(other Finding) bool { return other.Code == f.evasion.code })
+		if !known && (p.winsTrials(f) || p.getsOtherLimit(f) || p.getsOtherBucket(f)) {
+			found = append(found, f.evasion.found(f.name)...)
+		}
+	}
+	return found
+}
+
+// usedTests returns, for each limit, a test of whether a response is from a bucket that had been used before.
+func (p *probe) usedTests() (tests []func(response) bool) {
+	if p.showsLevels() {
+		for _, l := range p.judgedLimits() {
+			tests = append(tests, p.series(l, p.responses).foundUsed)
+		}
+	}
+	if tests == nil {
+		return append(tests, response.isDenied)
+	}
+	return tests
+}
+
+// suspect returns a forgery that the site has not been shown to ignore or refuse, or nil.
+func (p *probe) suspect() *forgery {
+	tests := p.usedTests()
+	for _, f := range p.forgeries {
+		forged := p.responses.of(f)
+		refused := forged.any(func(r response) bool { return p.isRefused(r) && !r.isServerError() })
+		for _, foundUsed := range tests {
+			if !refused && !forged.any(foundUsed) {
+				return f
+			}
+		}
+	}
+	return nil
+}
+
+// winsTrials reports whether all forged requests found a new bucket or none, and all plain ones in their round a used one. Since
+// their order is random, this needs no bound on the refill.
+func (p *probe) winsTrials(f *forgery) bool {
+	forged := p.responses.of(f)
+	if len(forged) <= trials || forged.any(p.isRefused) || !forged.any(response.isAllowed) {
+		return false
+	}
+	round := forged[len(forged)-1].round
+	beside := p.responses.of(nil).inRounds(round, round)
+	return slices.ContainsFunc(p.usedTests(), func(foundUsed func(response) bool) bool {
+		return !forged.any(foundUsed) && beside.count(foundUsed) == trials
+	})
+}
+
+// getsOtherLimit reports whether forged requests, and no plain one before or after them, got other numbers for a limit.
+func (p *probe) getsOtherLimit(f *forgery) bool {
+	forged, plain := p.responses.of(f), p.responses.of(nil)
+	if len(forged) == 0 || !plain.inRounds(forged[0].round+1, p.rounds).any(response.hasLimits) {
+		return false
+	}
+	usual := plain.limits()
+	return slices.ContainsFunc(forged.limits(), func(l Limit) bool {
+		sameName := slices.ContainsFunc(usual, func(u Limit) bool { return u.Name == l.Name })
+		return l.Name != "" && sameName && !slices.Contains(usual, l)
+	})
+}
+
+// getsOtherBucket reports whether the plain requests can be from one bucket, but not together with the forged ones.
+func (p *probe) getsOtherBucket(f *forgery) bool {
+	return slices.ContainsFunc(p.judgedLimits(), func(l Limit) bool {
+		plain := p.series(l, p.responses.of(nil))
+		oneBucket := len(plain.responses) > trials && plain.neededRefill() <= 1
+		return oneBucket && p.series(l, p.responses.of(nil, f)).refutesOneBucket()
+	})
+}

@@ -1,0 +1,126 @@
+package probe
+
+import (
+	"fmt"
+	"slices"
+)
+
+// A kind is a kind of finding. Programs rely on its code, which docs/probe.md lists.
+type kind struct {
+	code    string
+	verdict Verdict
+	format  string
+	causes  []string
+}
+
+func (k *kind) found(args ...any) []Finding {
+	return []Finding{{k.code, fmt.Sprintf(k.format, args...), k.causes, k.verdict}}
+}
+
+const (
+	inShadowMode = "The limit is in shadow mode. Run tokenring limits set LIMIT --shadow=false, or remove shadow_mode from an Envoy rule."
+	fromCache    = "A cache responds in place of the site. Probe a URL that is not cached, or the server behind the cache."
+	notCounted   = "The middleware's option counts refunds such responses. Send a request that counts, such as a failed login."
+	refillsFast  = "The limit refills about as fast as the probe sends. Probe from a nearer host, or give your key an override with a lower rate."
+	noCluster    = "The nodes have not formed one cluster. Compare tokenring members on each, and check --join and --cluster."
+	oneServer    = "One of the site's servers lacks the limit. Probe each server by its own address."
+)
+
+// failsOpen has the reasons for which a gateway or middleware lets requests pass without a check.
+var failsOpen = []string{
+	"The limit is not defined on the nodes. Compare its name with tokenring limits get.",
+	"The nodes refuse the caller. Run tokenring doctor, then mend the caller's token, --trusted-callers or --envoy-callers.",
+	"The caller cannot reach the nodes. Check their addresses and tokenring health. With TLS, check https://, the CA file and the server name.",
+}
+
+// noLimit has the reasons for which a request passes without rate limit headers.
+var noLimit = slices.Concat(failsOpen, []string{
+	"The gateway or middleware skips this route or method. Add the limit to it.",
+	inShadowMode,
+	"Your key or its plan is unlimited. Look it up with tokenring key show --all-limits KEY.",
+})
+
+// Findings of a site that is limited.
+var (
+	oneBucket  = &kind{"one_bucket", Limited, "The requests were checked under %s, and shared one bucket.", nil}
+	usedBucket = &kind{"one_bucket", Limited, oneBucket.format + " It was already in use.", []string{
+		"If those requests were not yours, all clients may share the address of a proxy. Run tokenring top LIMIT, and add that " +
+			"proxy to the trusted proxies.",
+	}}
+	deniedAfter = &kind{"denied", Limited, "The site allowed %d requests, and then denied the rest. It hides its rate limit headers.", []string{
+		"If that is a multiple of your limit, the nodes may not have formed one cluster. Compare tokenring members on each.",
+	}}
+	forgeriesIgnored = &kind{"forgeries_ignored", Limited, "The forged headers changed nothing.", nil}
+)
+
+// Findings of a site that is not.
+var (
+	unchecked = &kind{"unchecked", NotLimited, "%d of %d requests passed without a check.", slices.Concat(failsOpen, []string{
+		"The key's owner responds too late. Run tokenring members.", oneServer,
+	})}
+	neverDenied = &kind{"never_denied", NotLimited, "None of %d requests in %.1f s was denied or had rate limit headers.",
+		slices.Concat(noLimit, []string{"The site hides the headers, and its limit allows that many. Raise --max-requests.", fromCache})}
+	notEnforced = &kind{"not_enforced", NotLimited, "Requests passed although their bucket was empty.", []string{
+		inShadowMode, "The site ignores the result of its check. Make it respond with 429.",
+	}}
+	separateBuckets = &kind{"separate_buckets", NotLimited, "The requests did not share one bucket of %s.", []string{
+		noCluster,
+		"The key differs between requests: it has a port or a new session, or is the address of one of several proxies. " +
+			"Run tokenring top LIMIT, then mend the key or the trusted proxies.",
+		"The check is a dry run, or costs nothing. Remove that option.", notCounted,
+		"This host has several outgoing addresses. Run the probe from another host.",
+	}}
+	believedAddress = &kind{"forged_address", Evadable, "A client can choose its address: a forged header (%s) got another bucket.", []string{
+		"This host is a trusted proxy, as loopback often is. Run the probe from another host.",
+		"The site trusts every sender of the header. List only your proxies in --trusted-proxies, the middleware's trusted_proxies, " +
+			"nginx's set_real_ip_from or Express's \"trust proxy\". Use ProxyFix only behind a proxy.",
+		"A trusted proxy passes the client's header on. Make it replace the header.",
+		"The site reads a CDN's header, but can be reached without the CDN. Accept traffic only from the CDN.",
+	}}
+	believedPlan = &kind{"forged_plan", Evadable, "A client can choose its plan: a forged header (%s) changed the limit.", []string{
+		"The gateway passes the header of plan_from on. Make it set or remove that header on every request.",
+		"The application takes the plan from a header. Take it from the authenticated customer.",
+		"This host is a trusted proxy. Run the probe from another host.",
+	}}
+	believedHeader = &kind{"forged_header", Evadable, "A forged header (%s) got another bucket or limit.", []string{
+		"The key or the plan comes from that header. Verify it before the check, or make the gateway replace it.",
+	}}
+)
+
+// Findings that leave the verdict open.
+var (
+	unreachable = &kind{"unreachable", Unknown, "A request got no response: %s.", []string{
+		"The URL is wrong, or the site is down or slow. Try it with curl --noproxy '*', since the probe uses no proxy.",
+	}}
+	redirect = &kind{"redirect", Unknown, "The site responds with a redirect (%d), which the probe does not follow.", []string{
+		"The page has another URL, such as one with https:// or a final slash. Probe the Location that curl -i shows.",
+		"The page needs a login. Send a cookie or a key with -H.",
+	}}
+	errorStatus = &kind{"error_status", Unknown, "The site responded with status %d and no rate limit headers.", []string{
+		"The request is refused before its check. Mend the URL, the method (-X) or the credentials (-H).",
+		"The application is down, or the site fails closed. Read its log, and run tokenring doctor.",
+	}}
+	noHeaders = &kind{"no_headers", Unknown, "No response had rate limit headers: the site is not limited, or hides them. " +
+		"To tell which, use --exhaust, with --max-requests well above the limit.", noLimit}
+	degraded = &kind{"degraded", Unknown, "%d of %d requests were not decided by the owner of their key.", slices.Concat([]string{
+		"A node was slow for a moment. Run the probe again.", oneServer,
+	}, failsOpen)}
+	cache     = &kind{"cache", Unknown, "The requests were not counted in one bucket, but the responses may be from a cache.", []string{fromCache}}
+	exhausted = &kind{"exhausted", Unknown, "The site denies these requests, but too few passed to show that they share one bucket.", []string{
+		"The key was already exhausted, locked or banned. Wait until its bucket is full, or send another key with -H.",
+		"All clients share the address of a proxy. Add that proxy to the trusted proxies.",
+		"The site fails closed. Run tokenring doctor.",
+	}}
+	refills = &kind{"refills", Unknown, "The requests were checked under %s, but too many tokens came back to show that they share one bucket.",
+		[]string{refillsFast, "A period or a slot has just ended. Run the probe again.", noCluster}}
+	refunded    = &kind{"refunded", Unknown, "The requests were checked under %s, but its tokens did not go down.", []string{notCounted, fromCache, noCluster}}
+	passesAgain = &kind{"refills", Unknown, "After the first denial, %d of %d requests passed.", []string{refillsFast, oneServer, noCluster}}
+	untested    = &kind{"untested", Unknown, "The requests were checked, but the responses do not show whether a forged header (%s) is ignored.",
+		[]string{refillsFast, "The probe has run out of requests. Use --exhaust, or raise --max-requests."}}
+	planRead = &kind{"plan_read", Unknown, "The site reads X-Plan or X-Tier from the client: it refused an invalid plan with status 400.", []string{
+		"The application takes the plan from that header. Name one of your plans to confirm it, as in --forge 'X-Plan: gold'.",
+	}}
+	notExhausted = &kind{"not_exhausted", Unknown, "None of %d requests was denied, so the limit may not be enforced.", []string{
+		"The limit allows that many, or delays requests. Raise --max-requests, or leave out --exhaust.",
+	}}
+)

@@ -1,0 +1,154 @@
+package probe
+
+import (
+	"net/http"
+	"slices"
+)
+
+// judge returns what the responses so far show. If no finding has another verdict, the site is limited.
+func (p *probe) judge() []Finding {
+	all := p.responses
+	switch {
+	case p.failure != nil:
+		return unreachable.found(describeFailure(p.failure))
+	case p.redirected():
+		return redirect.found(all[0].status)
+	case all.any(response.isShadow) && !all.any(response.isDenied):
+		return notEnforced.found()
+	case all.any(response.isDegraded):
+		return p.judgeUnchecked(all.where(response.isDegraded))
+	case !all.any(response.showsLimiter):
+		return p.judgeSilence()
+	}
+	if found := p.evasions(); found != nil {
+		return found
+	}
+	if refused := all.of(nil).where(p.isRefused); len(refused) > 0 {
+		return errorStatus.found(refused[0].status)
+	}
+	found := p.judgeCounts()
+	if verdictOf(found) != Limited {
+		return found
+	}
+	if f := p.suspect(); f != nil {
+		return untested.found(f.name)
+	}
+	if p.readsPlan() {
+		return planRead.found()
+	}
+	return found
+}
+
+// redirected reports whether the URL only leads to the page that the user means. A form may respond with a redirect itself.
+func (p *probe) redirected() bool {
+	first := p.responses[0]
+	isRedirect := first.status/100 == 3 && first.status != http.StatusNotModified && !first.denied
+	return isRedirect && (onlyReads(p.Method) || !first.hasLimits())
+}
+
+// showsLevels reports whether allowed requests get rate limit headers. Some gateways send them only with a denial.
+func (p *probe) showsLevels() bool {
+	return p.responses.any(func(r response) bool { return r.hasLimits() && !r.denied })
+}
+
+// isRefused reports whether a request has failed before any check, unlike the first one.
+func (p *probe) isRefused(r response) bool {
+	return r.isError() && !r.hasLimits() && (r.status != p.responses[0].status || r.isServerError())
+}
+
+// readsPlan reports whether an invalid plan, and nothing else, gets the middleware's 400.
+func (p *probe) readsPlan() bool {
+	bad := p.responses.where(func(r response) bool { return r.status == http.StatusBadRequest && !r.hasLimits() })
+	return len(bad) > 0 && len(bad) == len(bad.of(invalidPlan))
+}
+
+// judgeSilence judges responses without any sign of a limiter.
+func (p *probe) judgeSilence() []Finding {
+	if failed := p.responses.where(response.isError); len(failed) > 0 {
+		return errorStatus.found(failed[0].status)
+	}
+	if p.sent < FewRequests {
+		return noHeaders.found()
+	}
+	return neverDenied.found(p.sent, p.elapsed.Seconds())
+}
+
+// judgeUnchecked judges requests that no owner has decided. Those of one moment may only show a stall.
+func (p *probe) judgeUnchecked(some responses) []Finding {
+	lasts := len(some) >= 3 && some[0].round != some[len(some)-1].round
+	failsClosed := some.any(response.isDenied) || some.any(response.isServerError)
+	if lasts && !failsClosed {
+		return unchecked.found(len(some), p.sent)
+	}
+	return degraded.found(len(some), p.sent)
+}
+
+// judgeCounts says whether the requests were all counted, and in one bucket of each limit.
+func (p *probe) judgeCounts() (found []Finding) {
+	if !p.showsLevels() {
+		return p.judgeDenials()
+	}
+	passedUnseen := p.responses.where(func(r response) bool { return !r.showsLimiter() && !p.isRefused(r) })
+	if len(passedUnseen) > 0 {
+		return p.judgeUnchecked(passedUnseen)
+	}
+	for _, l := range p.judgedLimits() {
+		found = append(found, p.judgeLimit(p.series(l, p.responses))...)
+	}
+	if found == nil {
+		return exhausted.found() // only a forged request has headers
+	}
+	return found
+}
+
+// judgeDenials judges a site that hides the headers, by what passed after the first denial. One token may have refilled.
+func (p *probe) judgeDenials() []Finding {
+	denials := p.responses.where(response.isDenied)
+	if p.responses[0].denied {
+		return exhausted.found()
+	}
+	passed := func(r response) bool { return !r.denied && !p.isRefused(r) }
+	later := p.responses.inRounds(denials[0].round+1, p.rounds)
+	if again := later.count(passed); again > len(later)/8 {
+		return passesAgain.found(again, len(later))
+	}
+	return deniedAfter.found(p.responses.count(passed))
+}
+
+// judgedLimits returns the limits of plain requests. A slot is released too soon to be seen, so concurrency limits are left out
+// if there are others.
+func (p *probe) judgedLimits() []Limit {
+	all := p.responses.of(nil).limits()
+	if lasting := slices.DeleteFunc(slices.Clone(all), func(l Limit) bool { return l.Concurrent }); len(lasting) > 0 {
+		return lasting
+	}
+	return all
+}
+
+func (p *probe) judgeLimit(s series) []Finding {
+	name := p.describe(s.limit)
+	passedEmpty := s.part(s.where(func(r response) bool { return !r.denied && s.level(r).left == 0 }))
+	// Each of a few separate buckets also passes one request with its last token, but then denies.
+	ignoresDenials := passedEmpty.refutesOneBucket() && len(passedEmpty.responses) > trials && !p.responses.any(response.isDenied)
+	fewest, most := s.span()
+	_, mostAtEnd := s.part(s.inRounds(p.rounds, p.rounds)).span()
+	switch {
+	case s.refutesOneBucket() && fewest == most && s.responses[0].silentCache && !s.any(response.isDenied):
+		return cache.found()
+	case ignoresDenials:
+		return notEnforced.found()
+	case s.provesOneBucket() && s.beganFull():
+		return oneBucket.found(name)
+	case s.provesOneBucket():
+		return usedBucket.found(name)
+	case s.isExhausted():
+		return exhausted.found()
+	case !s.refutesOneBucket():
+		return refills.found(name)
+	case fewest == most && s.beganFull() && !s.any(response.isError):
+		return separateBuckets.found(name)
+	case mostAtEnd >= s.level(s.responses[0]).left:
+		return refunded.found(name)
+	}
+	return separateBuckets.found(name)
+}

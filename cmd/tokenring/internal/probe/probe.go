@@ -1,0 +1,130 @@
+// Package probe tests from outside whether a site is rate limited.
+//
+// It sends rounds of requests. Those of one round are concurrent, so that little refills between them, and each round
+// begins when the one before it has ended. Most evidence is the number of tokens left in each response:
+//
+//   - Other traffic can only lower that number. A number that rises or repeats therefore needs a refill, and if the limit
+//     cannot have refilled that much, there are several buckets.
+//   - A forged address that the site believes gets a full bucket every time. One that gets a used bucket was ignored.
+//
+// Both "limited" and "not limited" need evidence. Without it, the verdict is Unknown.
+package probe
+
+import (
+	"context"
+	"math/rand/v2"
+	"net/http"
+	"net/url"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// FewRequests is the most that a probe sends without Config.Exhaust.
+	FewRequests = 20
+	// Timeout bounds a whole probe.
+	Timeout = 25 * time.Second
+
+	trials        = 5  // forged requests that test a suspicion, beside as many plain ones
+	maxConcurrent = 16 // requests in a round
+)
+
+// Config describes the requests of a probe.
+type Config struct {
+	URL         *url.URL
+	Method      string
+	Header      http.Header       // of every request
+	Forge       http.Header       // tried in place of the guessed plans
+	Exhaust     bool              // continue until a request is denied
+	MaxRequests int               // in all
+	Transport   http.RoundTripper // nil for the network
+}
+
+// A probe has the responses so far. Only the goroutine of Run changes it.
+type probe struct {
+	Config
+	forgeries []*forgery
+	responses responses
+	began     time.Time
+	elapsed   time.Duration // until the end of the last round
+	rounds    int
+	sent      int
+	failure   error // of a request that got no response; no round follows it
+}
+
+// Run probes a site.
+func Run(ctx context.Context, c Config) Report {
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	if c.Transport == nil {
+		// A connection for each request reaches all servers behind a TCP load balancer, and no request is sent twice.
+		c.Transport = &http.Transport{DisableKeepAlives: true, MaxResponseHeaderBytes: 256 << 10}
+	}
+	p := &probe{Config: c, forgeries: forgeries(c.Forge), began: time.Now()}
+	p.gather(ctx)
+	return p.report()
+}
+
+// gather sends as many rounds as a verdict needs.
+func (p *probe) gather(ctx context.Context) {
+	p.send(ctx, plain(1))
+	if p.failure != nil || p.redirected() {
+		return
+	}
+	p.send(ctx, plain(3))
+	if !p.responses.any(response.hasLimits) {
+		p.exhaust(ctx) // without headers, only an empty bucket can be told from a new one
+	}
+	if !p.responses.any(response.showsLimiter) {
+		return
+	}
+	p.send(ctx, slices.Clone(p.forgeries))
+	if verdictOf(p.judge()) != Limited {
+		p.send(ctx, append(plain(trials), slices.Repeat([]*forgery{p.suspect()}, trials)...))
+	}
+	if !verdictOf(p.judge()).Failed() {
+		p.exhaust(ctx)
+	}
+}
+
+// exhaust sends ever larger rounds until a request is denied, if the user has asked for that. It spares a site that fails.
+func (p *probe) exhaust(ctx context.Context) {
+	for p.lacksDenial() && p.canSend() && !p.responses.any(response.isServerError) {
+		p.send(ctx, plain(min(max(p.sent/2, 4), maxConcurrent)))
+	}
+}
+
+func (p *probe) lacksDenial() bool { return p.Exhaust && !p.responses.any(response.isDenied) }
+func (p *probe) canSend() bool     { return p.failure == nil && p.sent < p.MaxRequests }
+
+// plain returns a round of requests that forge nothing.
+func plain(n int) []*forgery { return make([]*forgery, n) }
+
+// send sends one round, or as much of it as MaxRequests allows. The order is random, so that neither a refill nor a load
+// balancer's rotation favours the forged requests.
+func (p *probe) send(ctx context.Context, round []*forgery) {
+	if !p.canSend() {
+		return
+	}
+	rand.Shuffle(len(round), func(i, j int) { round[i], round[j] = round[j], round[i] })
+	round = round[:min(len(round), p.MaxRequests-p.sent)]
+	got, errs := make(responses, len(round)), make([]error, len(round))
+	var requests sync.WaitGroup
+	for i, f := range round {
+		requests.Go(func() { got[i], errs[i] = p.request(ctx, f) })
+	}
+	requests.Wait()
+	p.elapsed = time.Since(p.began)
+	p.sent += len(round)
+	p.rounds++
+	for i, r := range got {
+		if errs[i] != nil {
+			p.failure = errs[i]
+			continue
+		}
+		r.round, r.forgery = p.rounds, round[i]
+		r.denied = r.deniedAfter(p.responses)
+		p.responses = append(p.responses, r)
+	}
+}

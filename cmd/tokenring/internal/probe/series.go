@@ -1,0 +1,156 @@
+package probe
+
+import (
+	"math"
+	"time"
+)
+
+// A series has the responses that show one limit, and tests whether one bucket can have given them all.
+type series struct {
+	responses
+	limit   Limit
+	elapsed time.Duration // from before the first request until after the last response
+}
+
+func (p *probe) series(l Limit, among responses) series {
+	shows := func(r response) bool {
+		_, ok := r.levelOf(l)
+		return ok
+	}
+	return series{among.where(shows), l, p.elapsed}
+}
+
+func (s series) part(some responses) series { return series{some, s.limit, s.elapsed} }
+
+func (s series) level(r response) level {
+	v, _ := r.levelOf(s.limit)
+	return v
+}
+
+// span returns the fewest and the most tokens that an allowed request has left. Without one, most is -1.
+func (s series) span() (fewest, most int64) {
+	fewest, most = math.MaxInt64, -1
+	for _, r := range s.where(response.isAllowed) {
+		fewest = min(fewest, s.level(r).left)
+		most = max(most, s.level(r).left)
+	}
+	return fewest, most
+}
+
+// neededRefill returns a lower bound on the tokens that one bucket must have gained. It takes one to leave the same number
+// twice, and it takes the difference to have more than in an earlier round.
+func (s series) neededRefill() int64 {
+	var repeats, rise int64
+	seen := map[int64]bool{}
+	var lowest, lowestBefore int64 = math.MaxInt64, math.MaxInt64
+	for i, r := range s.responses {
+		if i > 0 && r.round != s.responses[i-1].round {
+			lowestBefore = lowest
+		}
+		left := s.level(r).left
+		lowest = min(lowest, left)
+		if r.denied {
+			continue
+		}
+		rise = max(rise, left+1-lowestBefore)
+		if seen[left] {
+			repeats++
+		}
+		seen[left] = true
+	}
+	return max(repeats, rise)
+}
+
+// possibleRefill returns an upper bound on the tokens that one bucket can have gained, which may be infinite. The headers do
+// not name the kind of a limit, and round its times up to seconds.
+func (s series) possibleRefill() float64 {
+	unbounded := math.Inf(1)
+	if len(s.responses) == 0 || s.limit.Concurrent || s.limit.Capacity == 0 || s.limit.Window == 1 {
+		return unbounded
+	}
+	seconds, capacity, window := s.elapsed.Seconds(), float64(s.limit.Capacity), float64(s.limit.Window)
+	soonest, latest := unbounded, 0.0
+	for _, r := range s.responses {
+		moreAfter := float64(s.level(r).moreAfter)
+		if r.denied && moreAfter > math.Ceil(window/capacity) && moreAfter <= seconds+1 {
+			return unbounded // a lock may have ended
+		}
+		if !r.denied {
+			soonest, latest = min(soonest, moreAfter), max(latest, moreAfter)
+		}
+	}
+	usedBefore := max(capacity-1-float64(s.level(s.responses[0]).left), 0)
+	isRate := window > 0 && latest <= math.Ceil(window/capacity)
+	switch {
+	case isRate:
+		return math.Ceil(seconds * capacity / (window - 1))
+	case soonest <= seconds+1: // a period may have ended
+		return unbounded
+	case window == 0: // any kind; soonest is the time until the bucket is full
+		return usedBefore + math.Ceil(seconds*float64(len(s.responses))/(soonest-1))
+	case soonest+seconds >= window: // a sliding window, whose earlier hits can expire at any moment, or a new period
+		return usedBefore + 1
+	}
+	return math.Ceil(seconds * capacity / (window - 1))
+}
+
+// tolerance is a refill that is too small to hide a second bucket, which would get about half of the requests.
+func (s series) tolerance() int64 { return int64(s.count(response.isAllowed) / 5) }
+
+// refutesOneBucket reports whether more requests passed than one bucket allows. A stray refund by other traffic is not enough.
+func (s series) refutesOneBucket() bool {
+	needed := s.neededRefill()
+	return float64(needed) > s.possibleRefill() && needed > max(s.tolerance(), 1)
+}
+
+// provesOneBucket reports whether the tokens fell with nearly every request.
+func (s series) provesOneBucket() bool {
+	const firstRounds, largeRound = 3, 2 * trials
+	needed := s.neededRefill()
+	switch {
+	case s.isExhausted() || float64(needed) > s.possibleRefill():
+		return false
+	case needed == 0, len(s.responses) > largeRound && needed <= s.tolerance():
+		return true
+	}
+	// The bucket refills between rounds, but perhaps not within the first ones, or within a large one.
+	proved := s.part(s.inRounds(1, firstRounds)).countsDown(largeRound)
+	for round := firstRounds + 1; round <= s.responses[len(s.responses)-1].round; round++ {
+		proved = proved || s.part(s.inRounds(round, round)).countsDown(largeRound)
+	}
+	return proved
+}
+
+// countsDown reports whether at least so many requests were allowed, and left consecutive numbers of tokens.
+func (s series) countsDown(least int) bool {
+	fewest, most := s.span()
+	allowed := s.count(response.isAllowed)
+	return allowed >= least && s.neededRefill() == 0 && most-fewest+1 == int64(allowed)
+}
+
+// isExhausted reports whether too few requests passed to tell one bucket from several empty ones.
+func (s series) isExhausted() bool {
+	allowed := int64(s.count(response.isAllowed))
+	return allowed == 0 || allowed < min(s.limit.Capacity, 3) && !s.beganFull()
+}
+
+// beganFull reports whether the first request found the bucket full, if it cost as much as the second one.
+func (s series) beganFull() bool {
+	first := s.responses[0]
+	used := s.limit.Capacity - s.level(first).left
+	_, second := s.part(s.responses[1:]).span()
+	return !first.denied && (used <= 1 || second >= 0 && used == s.level(first).left-second)
+}
+
+// foundUsed reports whether a response is from a bucket that had been used before. A new one would have left the most tokens.
+func (s series) foundUsed(r response) bool {
+	fewest, most := s.span()
+	v, ok := r.levelOf(s.limit)
+	switch {
+	case !ok:
+		return r.denied && !r.hasLimits() && fewest == 0 // a denial of this limit that has lost its headers
+	case r.denied:
+		return v.left < max(v.Capacity, 1)
+	}
+	return v.left < most
+}
