@@ -176,6 +176,9 @@ func flagError(c *cobra.Command, err error) error {
 	if !ok {
 		return err
 	}
+	if len(unknown.GetSpecifiedShortnames()) > 1 { // the rest may be a credential, as in curl's -uNAME:PASSWORD
+		err = fmt.Errorf("unknown shorthand flag: '%s'", unknown.GetSpecifiedName())
+	}
 	// Cobra only suggests commands, so each flag is made into one.
 	flags := &cobra.Command{SuggestionsMinimumDistance: 2}
 	c.Flags().VisitAll(func(f *pflag.Flag) {

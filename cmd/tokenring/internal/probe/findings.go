@@ -23,6 +23,7 @@ const (
 	notCounted   = "The middleware's option counts refunds such responses. Send a request that counts, such as a failed login."
 	refillsFast  = "The limit refills about as fast as the probe sends. Probe from a nearer host, or give your key an override with a lower rate."
 	noCluster    = "The nodes have not formed one cluster. Compare tokenring members on each, and check --join and --cluster."
+	sharedProxy  = "All clients share the address of a proxy. Add that proxy to the trusted proxies."
 	oneServer    = "One of the site's servers lacks the limit. Probe each server by its own address."
 )
 
@@ -100,7 +101,7 @@ var (
 		"The request is refused before its check. Mend the URL, the method (-X) or the credentials (-H).",
 		"The application is down, or the site fails closed. Read its log, and run tokenring doctor.",
 	}}
-	noHeaders = &kind{"no_headers", Unknown, "No response had rate limit headers: the site is not limited, or hides them. " +
+	noHeaders = &kind{"no_headers", Unknown, "No allowed request got rate limit headers: the site is not limited, or hides them. " +
 		"To tell which, use --exhaust, with --max-requests well above the limit.", noLimit}
 	degraded = &kind{"degraded", Unknown, "%d of %d requests were not decided by the owner of their key.", slices.Concat([]string{
 		"A node was slow for a moment. Run the probe again.", oneServer,
@@ -108,11 +109,13 @@ var (
 	cache     = &kind{"cache", Unknown, "The requests were not counted in one bucket, but the responses may be from a cache.", []string{fromCache}}
 	exhausted = &kind{"exhausted", Unknown, "The site denies these requests, but too few passed to show that they share one bucket.", []string{
 		"The key was already exhausted, locked or banned. Wait until its bucket is full, or send another key with -H.",
-		"All clients share the address of a proxy. Add that proxy to the trusted proxies.",
+		sharedProxy,
 		"The site fails closed. Run tokenring doctor.",
 	}}
 	refills = &kind{"refills", Unknown, "The requests were checked under %s, but too many tokens came back to show that they share one bucket.",
 		[]string{refillsFast, "A period or a slot has just ended. Run the probe again.", noCluster}}
+	busy = &kind{"busy", Unknown, "The requests were checked under %s, but other traffic hides whether they share one bucket.", []string{
+		"Others use the same key. Send another one with -H, or probe at a quieter time.", sharedProxy}}
 	refunded    = &kind{"refunded", Unknown, "The requests were checked under %s, but its tokens did not go down.", []string{notCounted, fromCache, noCluster}}
 	passesAgain = &kind{"refills", Unknown, "After the first denial, %d of %d requests passed.", []string{refillsFast, oneServer, noCluster}}
 	untested    = &kind{"untested", Unknown, "The requests were checked, but the responses do not show whether a forged header (%s) is ignored.",

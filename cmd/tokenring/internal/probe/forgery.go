@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/tokenring/tokenring/node/limits"
 )
@@ -38,8 +39,11 @@ func forgeries(own http.Header) []*forgery {
 
 // forgedAddress has a new address for each request. It is from the range for benchmarks, so no real client loses a token.
 func forgedAddress(names ...string) *forgery {
+	var next atomic.Uint32
+	next.Store(rand.Uint32()) // an earlier probe has used other addresses
 	return &forgery{strings.Join(names, ", "), believedAddress, func() http.Header {
-		address := fmt.Sprintf("198.%d.%d.%d", 18+rand.N(2), rand.N(256), 1+rand.N(254))
+		n := next.Add(1)
+		address := fmt.Sprintf("198.%d.%d.%d", 18+n%2, n/2%256, 1+n/512%254)
 		h := http.Header{}
 		for _, name := range names {
 			switch name {

@@ -107,6 +107,9 @@ func (p *probe) judgeDenials() []Finding {
 	if p.responses[0].denied {
 		return exhausted.found()
 	}
+	if !p.Exhaust {
+		return noHeaders.found()
+	}
 	passed := func(r response) bool { return !r.denied && !p.isRefused(r) }
 	later := p.responses.inRounds(denials[0].round+1, p.rounds)
 	if again := later.count(passed); again > len(later)/8 {
@@ -131,9 +134,11 @@ func (p *probe) judgeLimit(s series) []Finding {
 	// Each of a few separate buckets also passes one request with its last token, but then denies.
 	ignoresDenials := passedEmpty.refutesOneBucket() && len(passedEmpty.responses) > trials && !p.responses.any(response.isDenied)
 	fewest, most := s.span()
-	_, mostAtEnd := s.part(s.inRounds(p.rounds, p.rounds)).span()
+	last := s.part(s.inRounds(p.rounds, p.rounds))
+	_, mostAtEnd := last.span()
+	mayBeCopies := fewest == most && len(last.responses) > 0 && !last.any(response.isDenied) && last.responses[0].silentCache
 	switch {
-	case s.refutesOneBucket() && fewest == most && s.responses[0].silentCache && !s.any(response.isDenied):
+	case s.refutesOneBucket() && mayBeCopies:
 		return cache.found()
 	case ignoresDenials:
 		return notEnforced.found()
@@ -143,6 +148,8 @@ func (p *probe) judgeLimit(s series) []Finding {
 		return usedBucket.found(name)
 	case s.isExhausted():
 		return exhausted.found()
+	case !s.refutesOneBucket() && s.gaps() > s.neededRefill():
+		return busy.found(name)
 	case !s.refutesOneBucket():
 		return refills.found(name)
 	case fewest == most && s.beganFull() && !s.any(response.isError):

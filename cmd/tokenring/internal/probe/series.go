@@ -2,6 +2,7 @@ package probe
 
 import (
 	"math"
+	"slices"
 	"time"
 )
 
@@ -103,35 +104,57 @@ func (s series) refutesOneBucket() bool {
 	return float64(needed) > s.possibleRefill() && needed > max(s.tolerance(), 1)
 }
 
-// provesOneBucket reports whether the tokens fell with nearly every request.
+// provesOneBucket reports whether the tokens fell with nearly every request. Other traffic leaves gaps between the numbers, into
+// which those of a second bucket could fall by chance, so it takes more requests.
 func (s series) provesOneBucket() bool {
-	const firstRounds, largeRound = 3, 2 * trials
-	needed := s.neededRefill()
+	const firstRounds, enough = 3, 2 * trials
+	needed, allowed := s.neededRefill(), s.count(response.isAllowed)
 	switch {
 	case s.isExhausted() || float64(needed) > s.possibleRefill():
 		return false
-	case needed == 0, len(s.responses) > largeRound && needed <= s.tolerance():
+	case s.countsDown(0):
+		return true
+	case allowed >= enough && len(s.responses) > enough && needed+s.gaps() <= s.tolerance():
+		return true
+	case allowed >= 2*enough && needed == 0 && s.gaps() <= enough:
 		return true
 	}
-	// The bucket refills between rounds, but perhaps not within the first ones, or within a large one.
-	proved := s.part(s.inRounds(1, firstRounds)).countsDown(largeRound)
+	// The bucket changes between rounds, but perhaps not within the first ones, or within a large one.
+	proved := s.part(s.inRounds(1, firstRounds)).countsDown(enough)
 	for round := firstRounds + 1; round <= s.responses[len(s.responses)-1].round; round++ {
-		proved = proved || s.part(s.inRounds(round, round)).countsDown(largeRound)
+		proved = proved || s.part(s.inRounds(round, round)).countsDown(enough)
 	}
 	return proved
 }
 
-// countsDown reports whether at least so many requests were allowed, and left consecutive numbers of tokens.
+// countsDown reports whether at least so many requests were allowed, and nothing else changed the bucket.
 func (s series) countsDown(least int) bool {
-	fewest, most := s.span()
-	allowed := s.count(response.isAllowed)
-	return allowed >= least && s.neededRefill() == 0 && most-fewest+1 == int64(allowed)
+	return s.count(response.isAllowed) >= least && s.neededRefill() == 0 && s.gaps() == 0
+}
+
+// gaps returns how many requests of others it takes to explain the numbers. The smallest step is taken for the cost of one.
+func (s series) gaps() int64 {
+	var left []int64
+	for _, r := range s.responses {
+		left = append(left, s.level(r).left)
+	}
+	slices.Sort(left)
+	left = slices.Compact(left)
+	if len(left) < 2 {
+		return 0
+	}
+	span := left[len(left)-1] - left[0]
+	cost := span
+	for i := range left[1:] {
+		cost = min(cost, left[i+1]-left[i])
+	}
+	return (span+cost-1)/cost - int64(len(left)-1)
 }
 
 // isExhausted reports whether too few requests passed to tell one bucket from several empty ones.
 func (s series) isExhausted() bool {
 	allowed := int64(s.count(response.isAllowed))
-	return allowed == 0 || allowed < min(s.limit.Capacity, 3) && !s.beganFull()
+	return allowed == 0 || allowed < trials && !s.beganFull()
 }
 
 // beganFull reports whether the first request found the bucket full, if it cost as much as the second one.
