@@ -37,7 +37,7 @@ one bucket, and whether a forged address or plan header gets another one.
 It needs no access to the cluster, calls only this URL, and follows no redirect.
 The requests use real tokens: they are billed, and can lock your key out.`,
 		Example: `  tokenring probe https://shop.example/api/search
-  tokenring probe https://shop.example/orders -X POST -H 'X-Api-Key: abc'
+  tokenring probe https://shop.example/orders -X POST -H X-Api-Key:abc
   tokenring probe https://shop.example/ --exhaust --max-requests 500`,
 		Annotations: exits("0 limited, 2 not limited or evadable, 1 no verdict or error"),
 		Args:        exactArguments,
