@@ -118,15 +118,7 @@ func (s server) start(t *testing.T, nodes []string, changes ...map[string]string
 	t.Helper()
 	s.need(t)
 	g := &gateway{addr: harness.FreeAddr(t), app: startRecorder(t)}
-	dir, err := os.MkdirTemp("", "tokenring-gateway-")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
-	// Workers of a server that root starts are somebody else.
-	if err := os.Chmod(dir, 0o755); err != nil {
-		t.Fatal(err)
-	}
+	dir := readableDir(t)
 	_, port, _ := net.SplitHostPort(g.addr)
 	changes = append(changes, map[string]string{
 		s.listen: fmt.Sprintf(s.local, port), "127.0.0.1:3000": g.app.addr,
@@ -139,6 +131,20 @@ func (s server) start(t *testing.T, nodes []string, changes ...map[string]string
 	g.pid = run(t, dir, s.path(), append(slices.Clone(s.args), filepath.Join(dir, s.files[0])))
 	waitListening(t, s.program, g.addr)
 	return g
+}
+
+// readableDir is t.TempDir for a server that root starts, whose workers run as another user.
+func readableDir(t *testing.T) string {
+	t.Helper()
+	dir, err := os.MkdirTemp("", "tokenring-gateway-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	if err := os.Chmod(dir, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	return dir
 }
 
 func waitListening(t *testing.T, program, addr string) {

@@ -5,7 +5,6 @@ package gateways
 import (
 	"fmt"
 	"maps"
-	"net"
 	"net/http"
 	"regexp"
 	"strings"
@@ -28,7 +27,7 @@ const (
 func TestEveryBlockOfTheGuideIsTested(t *testing.T) {
 	tested := map[string]int{
 		"First check": 2, "Limit a route": 4, skipping: 4, "Count only some responses": 1, "Slots": 1, "Test without a node": 2,
-		"Go client": 1, "Embedded node": 1,
+		"Verify the limit": 1, "Go client": 2, "Embedded node": 1,
 	}
 	page := pageBlocks(t, guide)
 	delete(page, "Install") // test/manual accounts for commands
@@ -105,15 +104,36 @@ func TestGuideLimitsAllRoutes(t *testing.T) {
 		{"Express that skips", node, fmt.Sprintf(expressSite, page[skipping][2]), both},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			addr := harness.FreeAddr(t)
-			_, port, _ := net.SplitHostPort(addr)
 			term.saveProgram(t, map[bool]string{false: "shop.py", true: "shop.cjs"}[c.command == node], c.program)
-			term.start(t, c.command+port, addr)
+			addr := term.startOnPort(t, c.command)
 			wantLimited(t, fmt.Sprint("127.0.45.", i+1), addr, c.exempt...)
 		})
 	}
 	term.saveProgram(t, "shop.cjs", fmt.Sprintf(expressSite, page["Slots"][0])+`server.on("listening", () => process.kill(process.pid));`)
 	term.run(t, node+"0") // fails if the signal kills it
+}
+
+func TestGuideProbesARoute(t *testing.T) {
+	long.Only(t)
+	packages.NeedExpress(t)
+	term := projectTerminal(t, packages.Linked(t, t.TempDir(), frameworks...), "limits: [{name: exports, rate: 1/h, burst: 500}]")
+	page := pageBlocks(t, guide)
+	// Without a login, the key is the client's address.
+	route := func(i int, user, nobody string) string { return replaced(t, page["Limit a route"][i], user, nobody) }
+	fastAPI := fastAPISite + route(0, "current_user_id", "None")
+	django := "from django.http import HttpResponse\nchoose = None\n" + fmt.Sprintf(djangoSite, "") + route(2, "request.user.pk", "None")
+	const uvicorn = "python3 -m uvicorn --no-proxy-headers "
+	for _, c := range []struct{ name, file, program, command string }{
+		{"FastAPI", "fast.py", fastAPI, uvicorn + "fast:app --port "},
+		{"Flask", "app.py", flaskSite + route(1, "g.user.id", "None"), "python3 -m flask run --port "},
+		{"Django", "shop.py", django + `urlpatterns = [urls.path("export", export)]`, uvicorn + "--interface wsgi shop:application --port "},
+		{"Express", "shop.cjs", fmt.Sprintf(expressSite, route(3, "req.user.id", "undefined")), "node shop.cjs "},
+	} {
+		command := regexp.MustCompile(".*" + c.name).FindString(page["Verify the limit"][0])
+		term.saveProgram(t, c.file, c.program)
+		term.run(t, aimedAt(t, command, term.startOnPort(t, c.command)))
+	}
+	wantVerdict(t, forgedAddress, "http://"+term.startOnPort(t, "python3 -m uvicorn fast:app --port ")+"/export")
 }
 
 const djangoLogin = `import unicodedata, django, tokenring.testing
@@ -187,6 +207,7 @@ func TestGuideInGo(t *testing.T) {
 		waitListening(t, "shop", addrs[i])
 		wantLimited(t, fmt.Sprint("127.0.46.", i+1), addrs[i], exempt...)
 	}
+	term.run(t, replaced(t, page["Go client"][1], "127.0.0.1:3000", addrs[0]))
 }
 
 // Each call in the table of operations runs with the names that it leaves open. A wrong argument would raise.

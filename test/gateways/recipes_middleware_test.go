@@ -82,3 +82,11 @@ func (term terminal) start(t *testing.T, command, addr string) {
 	run(t, t.TempDir(), "env", args)
 	waitListening(t, command, addr)
 }
+
+// startOnPort starts a service whose command lacks only the port, and returns its address.
+func (term terminal) startOnPort(t *testing.T, command string) string {
+	addr := harness.FreeAddr(t)
+	_, port, _ := net.SplitHostPort(addr)
+	term.start(t, command+port, addr)
+	return addr
+}

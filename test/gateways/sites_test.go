@@ -9,7 +9,6 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -208,11 +207,7 @@ func (s site) open(t *testing.T, node, limit string) *gateway {
 	t.Helper()
 	app := httptest.NewServer(http.HandlerFunc(siteApplication))
 	t.Cleanup(app.Close)
-	dir, err := os.MkdirTemp("", "tokenring-site-") // nginx's workers cannot enter a t.TempDir
-	if err != nil || os.Chmod(dir, 0o755) != nil {
-		t.Fatalf("make a readable directory: %v", err)
-	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
+	dir := readableDir(t)
 	writeFile(t, dir, "passwords", "ann:{PLAIN}right\n")
 	fill := strings.NewReplacer("DIR", dir, "APPLICATION", app.Listener.Addr().String(), "LIMITER", harness.FreeAddr(t)).Replace
 	changes := map[string]string{"127.0.0.1:3000": fill("APPLICATION")}

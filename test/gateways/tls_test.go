@@ -66,6 +66,11 @@ func commonNameCA(t *testing.T) *certs.Authority {
 	return a
 }
 
+const (
+	callersToken  = "the-token-of-the-callers-0123456789"
+	callersTokens = "{anonymous: false, tokens: [{name: callers, token: " + callersToken + ", may: [key]}]}"
+)
+
 // A tlsNode requires TLS and tokens, as after tokenring init.
 type tlsNode struct {
 	*harness.Node
@@ -75,7 +80,7 @@ type tlsNode struct {
 func startTLSNode(t *testing.T, a *certs.Authority) tlsNode {
 	dir := t.TempDir()
 	cert, key, ca := a.Issue(t, dir, "node")
-	tokens := writeFile(t, dir, "tokens.yaml", "{anonymous: false, tokens: []}")
+	tokens := writeFile(t, dir, "tokens.yaml", callersTokens)
 	flags := append([]string{"--tls-cert", cert, "--tls-key", key, "--tokens", tokens}, trustGateways...)
 	n := harness.New(t, harness.Config{Nodes: 1, Limits: limits, Flags: flags}).Nodes()[0]
 	n.Start()

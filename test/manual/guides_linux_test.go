@@ -48,6 +48,7 @@ var elsewhere = map[string]string{
 	"sudo tokenring rename": "TestProductionPage",
 	"$ tokenring gaps":      "TestGapIsClosed",
 	"pip install":           "TestRecipesWithThePackages TestGoClientIsAdded",
+	"tokenring probe":       "TestProbesOfTheManual TestGuideProbesARoute TestGuideInGo",
 	"sha256sum --check":     "TestPackage",
 	"helm install":          "TestInstallCommand",
 	examplePage:             "TestMakeExample",

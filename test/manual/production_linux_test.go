@@ -1,6 +1,7 @@
 package manual
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/tokenring/tokenring/test/long"
@@ -74,7 +75,9 @@ func TestProductionPage(t *testing.T) {
 	const page = "docs/operations.md"
 	script := variables(t, page, "Backup", "backup") + variables(t, page, "Restore", "restore", "start") + variables(t, page, "Rename a node or cluster", "rename")
 	script += loseAllDisks + afterProductionPage + renameNode
-	runOnHosts(t, append(Blocks(t, "../../"+productionPage), Block{Language: "sh", Text: script}))
+	// These hosts have no site. TestProbesOfTheManual runs that command.
+	blocks := slices.DeleteFunc(Blocks(t, "../../"+productionPage), func(b Block) bool { return b.Heading == "Verify the limit" })
+	runOnHosts(t, append(blocks, Block{Language: "sh", Text: script}))
 }
 
 // Nodes on loopback share a machine. Each keeps its state in its own directory, wherever that has been moved.
