@@ -138,6 +138,7 @@ func probeSetups(t *testing.T) ([]setup, []*harness.Node) {
 		{name: "nodes down and closed", nodes: down, edit: "fails closed", want: "unknown", exhausting: "unknown"},
 		{name: "route outside", edit: "skips the route", want: noHeaders, exhausting: neverDenied},
 		{name: "no cluster", nodes: apart, want: "not_limited separate_buckets", exhausting: "not_limited separate_buckets"},
+		{name: "one node apart", nodes: []string{apart[0], apart[0], apart[1]}, want: "not_limited separate_buckets"},
 		{name: "shadow mode", only: servicePrograms, rule: shadowRule, want: noHeaders, exhausting: "not_limited not_enforced"},
 		{name: "shadow mode", only: gatewayPrograms, rule: shadowRule, want: noHeaders, exhausting: neverDenied},
 
