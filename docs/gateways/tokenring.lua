@@ -63,6 +63,7 @@ core.register_action("tokenring", {"http-req"}, function(txn, limit)
     elseif status == 401 or status == 404 or status >= 500 then
         -- A client cannot cause these. It can cause others, such as 400 or 431 by a long header.
         txn:set_var("txn.tokenring", "undecided")
+        received["x-ratelimit-degraded"] = "true"
     end
     if received["x-ratelimit-lease"] then
         local earlier = txn:get_var("txn.tokenring_lease")

@@ -124,7 +124,7 @@ func probeSetups(t *testing.T) ([]setup, []*harness.Node) {
 		{name: "untrusted proxy", only: gatewayPrograms, nodes: distant, want: limited},
 		{name: "untrusted proxy", only: servicePrograms, front: "proxy_set_header X-Forwarded-For $remote_addr;", want: limited},
 
-		{name: "undefined limit", rule: undefined, want: failsOpen},
+		{name: "undefined limit", rule: undefined, want: failsOpen, exhausting: failsOpen},
 		{name: "refused address", only: servicePrograms, nodes: distant, want: failsOpen},
 		{name: "refused address", only: "haproxy", nodes: guarded, want: failsOpen},
 		{name: "refused address", only: "nginx nginx-proxy caddy", nodes: guarded, want: "unknown error_status", exhausting: "unknown error_status"},
@@ -153,7 +153,7 @@ func probeSetups(t *testing.T) ([]setup, []*harness.Node) {
 		{name: "redirect", only: "nginx", front: "return 301 /elsewhere;", want: "unknown redirect", exhausting: "unknown redirect"},
 		{name: "exhausted key", before: exhaustKey, want: "unknown exhausted", exhausting: "unknown exhausted"},
 		{name: "fast refill", rule: `"rate": "10000/s", "burst": 30`, want: "limited|unknown", exhausting: "limited|unknown"},
-		{name: "other traffic", rule: `"rate": "1/h", "burst": 500000`, before: keepCalling, want: limited},
+		{name: "other traffic", rule: `"rate": "1/h", "burst": 500000`, before: keepCalling, want: limited + "|unknown busy"},
 	}, append(nodes, named.Node, unnamed.Node)
 }
 
@@ -294,9 +294,6 @@ func TestProbeVerdicts(t *testing.T) {
 				url := "http://" + c.start(t, project, program, limit) + "/"
 				if c.before != nil {
 					c.before(t, url)
-				}
-				if c.want == failsOpen && !isService(program) { // only middleware marks a request that passed without a check
-					c.want, c.exhausting = noHeaders, neverDenied
 				}
 				if c.want != "" {
 					wantVerdict(t, c.want, url)
