@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // A Memory says what one Redis server does when its memory is full. With most policies it evicts keys, and an
@@ -15,6 +16,8 @@ type Memory struct {
 	Policy  string // its maxmemory-policy
 	Bounded bool   // whether maxmemory is set
 	Evicted uint64 // keys of all programs that the server has evicted since its start
+
+	ClockAhead time.Duration // how far its clock is ahead of this machine's, in whole seconds; 0 if it does not tell
 }
 
 // Drops reports whether the server may evict buckets.
@@ -44,7 +47,7 @@ func (s *server) memory(ctx context.Context) (Memory, error) {
 }
 
 func (m *Memory) read(ctx context.Context, c *conn) error {
-	for _, section := range []string{"memory", "stats"} {
+	for _, section := range []string{"memory", "stats", "server"} {
 		text, err := c.Info(ctx, section).Result()
 		if err != nil {
 			return err
@@ -56,6 +59,10 @@ func (m *Memory) read(ctx context.Context, c *conn) error {
 				m.Bounded = value != "0"
 			case "maxmemory_policy":
 				m.Policy = value
+			case "server_time_usec": // since Redis 6.2
+				if micros, err := strconv.ParseInt(value, 10, 64); err == nil {
+					m.ClockAhead = time.Until(time.UnixMicro(micros)).Truncate(time.Second)
+				}
 			case "evicted_keys":
 				m.Evicted, _ = strconv.ParseUint(value, 10, 64) // 0 if Redis sends no number
 			}

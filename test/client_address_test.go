@@ -167,7 +167,7 @@ func TestWrongProxiesAreNoticed(t *testing.T) {
 		return strings.Count(n.Log(), "127.0.0.1 forwards client addresses but is not a trusted proxy") == 1
 	})
 	for _, all := range []string{"0.0.0.0/0", "10.0.0.0/8,::/0"} {
-		if n := alone(t, "--trusted-proxies", all); !strings.Contains(n.Log(), "every address is a trusted proxy") {
+		if n := alone(t, "--trusted-proxies", all); !strings.Contains(n.Log(), "check=callers") {
 			t.Errorf("the log does not warn of --trusted-proxies %s", all)
 		}
 	}

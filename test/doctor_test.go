@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -201,4 +202,73 @@ func TestDoctorBesideAnOldNode(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestDoctorNoticesAWrongClock(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	for name, config := range map[string]harness.Config{
+		"one": {Nodes: 1}, "two": {Nodes: 2}, "three": {Nodes: 3},
+		"redis": {Nodes: 1, Flags: []string{"--backend", "redis", "--redis-url", redistest.Start(t).URL()}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			config.Unsteady = true
+			c := harness.New(t, config)
+			asked, wrong := c.Nodes()[0], c.Nodes()[config.Nodes-1]
+			for _, n := range c.Nodes() {
+				n.Clock = time.Second // with 0, an unsteady clock jumps
+			}
+			wrong.Clock = time.Hour
+			for _, n := range c.Nodes() {
+				n.Start()
+			}
+			awaitDoctor(t, asked, "clock: ")
+			wrong.Leave()
+			wrong.Clock = time.Second
+			wrong.Start()
+			awaitDoctor(t, asked, "", "--ignore", "data")
+		})
+	}
+}
+
+func TestResizingGetsPastDoctor(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	page, err := os.ReadFile("../docs/zones.md")
+	command := regexp.MustCompile("`tokenring doctor (--ignore .*?)`").FindSubmatch(page)
+	if command == nil {
+		t.Fatalf("the page has no command: %v", err)
+	}
+	nodes := harness.New(t, harness.Config{Nodes: 6, Data: true}).Nodes()
+	start := func(i int, minNodes string) {
+		nodes[i].Seeds = []string{nodes[0].Gossip, nodes[1].Gossip, nodes[2].Gossip}
+		nodes[i].Start("--zone", "abcabc"[i:i+1], "--min-nodes", minNodes)
+	}
+	afterStep := func(i int) { awaitDoctor(t, nodes[i], "", strings.Fields(string(command[1]))...) }
+	restart := func(count int, minNodes string) {
+		for i := range count {
+			nodes[i].Leave()
+			start(i, minNodes)
+			afterStep(i)
+		}
+	}
+	for i := range 3 {
+		start(i, "2")
+	}
+	awaitDoctor(t, nodes[0], "")
+	for i := 3; i < 6; i++ {
+		start(i, "4")
+		afterStep(i)
+	}
+	restart(3, "4")
+	awaitDoctor(t, nodes[0], "")
+
+	restart(6, "2")
+	awaitDoctor(t, nodes[0], "min-nodes: ")
+	waitForLog(t, nodes[5], "check=min-nodes")
+	for _, n := range nodes[3:] {
+		n.Leave()
+		afterStep(0)
+	}
+	awaitDoctor(t, nodes[0], "")
 }

@@ -32,7 +32,7 @@ func TestQuotasByWrongClocks(t *testing.T) {
 	c.WaitReady()
 	c.WaitSettled(true)
 	wait.For(t, harness.Slow, "the wrong clock to be noticed", func() bool {
-		return strings.Contains(c.Nodes()[1].Log(), "the clock of this machine differs")
+		return strings.Contains(c.Nodes()[1].Log(), "check=clock")
 	})
 
 	begin := time.Now()

@@ -100,7 +100,7 @@ func assessRedis(t *testing.T, samples []sample, leaving, gone, back time.Time) 
 // says which of the two happens, and what to do.
 func TestRedisWithoutMemory(t *testing.T) {
 	for policy, want := range map[string]string{
-		"volatile-lru": "an evicted bucket loses its usage: set its maxmemory-policy to noeviction",
+		"volatile-lru": "Set maxmemory-policy to noeviction",
 		"noeviction":   "it has no memory left. Raise its maxmemory",
 	} {
 		t.Run(policy, func(t *testing.T) {

@@ -154,7 +154,7 @@ func TestZonesBesideAnOldNode(t *testing.T) {
 	c.start(c.Nodes()...)
 	u := usageOf(30_000, "user:", nil)
 	u.take(t, c.Nodes())
-	waitForLog(t, c.Nodes()[0], "some nodes have no --zone", "(none):1,a:2,b:2")
+	waitForLog(t, c.Nodes()[0], "Nodes without a zone", "check=zones")
 	for _, n := range c.Nodes()[:4] {
 		if exposed := n.Metric(withoutZoneCopy); exposed > 0 {
 			t.Errorf("%s has %v partitions without a replica in another zone", n.ID, exposed)

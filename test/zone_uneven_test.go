@@ -34,7 +34,7 @@ func TestUnevenZones(t *testing.T) {
 	u.take(t, c.Nodes())
 	atLone := 0
 	for _, n := range c.Nodes() {
-		waitForLog(t, n, "zones are uneven", "large:4,small:1")
+		waitForLog(t, n, "check=zones", "4 in large, 1 in small")
 		exposed := 0
 		for _, p := range n.Ring() {
 			switch {

@@ -115,6 +115,7 @@ func (a *address) ask(ctx context.Context, method, path string, body []byte) (in
 	if err != nil {
 		return 0, nil, fmt.Errorf("make request: %w", err)
 	}
+	req.Header.Set("Date", time.Now().UTC().Format(http.TimeFormat)) // doctor compares the clocks
 	if body != nil {
 		req.Header.Set("Content-Type", "application/json")
 		req.Header.Set("Prefer", "hints")

@@ -3,11 +3,8 @@ package main
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"fmt"
 	"maps"
-	"net/http"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 
@@ -17,7 +14,6 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/tokenring/tokenring/test/certs"
-	"github.com/tokenring/tokenring/test/wait"
 )
 
 const (
@@ -116,29 +112,11 @@ func TestEnvoyFromPodNetwork(t *testing.T) {
 			runNode(t, c.line, append(c.environ, "RUNTIME_ROOT=.")...)
 			awaitHealthy(t)
 			addAddresses(t, podIP, otherSubnet) // after the start, so they are not the node's own
-			refusals := 0
 			for from, want := range map[string]codes.Code{podIP: c.want, otherSubnet: codes.PermissionDenied, publicIP: codes.PermissionDenied} {
 				if got := newWorker(t, from).call(t.Context(), t); got != want {
 					t.Errorf("%s: %v, want %v", from, got, want)
 				}
-				if want != codes.OK {
-					refusals++
-				}
-			}
-			if c.want == codes.OK {
-				awaitAdvice(t, "Calls from Envoy were refused", fmt.Sprintf("(%d in the last five minutes, on a)", refusals))
 			}
 		})
 	}
-}
-
-// awaitAdvice waits until the admin page shows all these texts.
-func awaitAdvice(t *testing.T, texts ...string) {
-	t.Helper()
-	page := adminAddress()
-	page.addr = "127.0.0.1:6070"
-	wait.For(t, patience, "advice on the admin page", func() bool {
-		_, body, _ := page.ask(t.Context(), http.MethodGet, "/v1/overview", nil)
-		return !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(string(body), text) })
-	})
 }

@@ -177,16 +177,20 @@ groups:
             A connection limit has been reached. The log names the rejected addresses. Add load balancers and
             gateways to --trusted-proxies and Envoys to --envoy-callers, raise --max-conns if the total is too low,
             and block unknown clients.
-      - alert: TokenringEnvoyCallsRefused
-        expr: sum by (namespace, job) (rate(tokenring_envoy_errors_total{reason="refused"}[5m])) > 0
+      # Nodes up to v0.5.0 count only refused Envoys.
+      - alert: TokenringCallersRefused
+        expr: |
+          sum by (namespace, job) (
+            rate(tokenring_repeated_refusals_total[5m])
+            or on (namespace, job, instance) rate(tokenring_envoy_errors_total{reason="refused"}[5m])
+          ) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }} is rejecting unauthorized Envoy calls"
+          summary: "{{ $labels.job }} keeps refusing the checks of a caller"
           description: >-
-            By default a rejected Envoy fails open, so its requests are not limited. The log names the callers. Add
-            the networks of all your Envoys to --envoy-callers (TOKENRING_ENVOY_CALLERS), or correct their token or
-            client certificate.
+            Most gateways and clients then fail open, so their requests are not limited. `tokenring doctor` and the log
+            name the caller and the remedy. If the caller is not yours, block it.
       # A scan ends within minutes, and a stray connection comes alone. A misconfigured caller keeps trying.
       - alert: TokenringHandshakesFail
         expr: |

@@ -316,7 +316,17 @@ tests:
       - expr: group by (alertname, job) (last_over_time(ALERTS{alertstate="firing"}[1d]))
         eval_time: 25m
         exp_samples: [{labels: '{alertname="TokenringEnvoyLimitsRefused", job="failing"}', value: 1}]
-  - name: Envoy calls are rejected continuously, but not once or for timeouts
+  - name: A service is refused continuously, but not a scanner
+    interval: 1m
+    input_series:
+      - {series: 'tokenring_repeated_refusals_total{job="failing"}', values: 0+1x25}
+      - {series: 'tokenring_repeated_refusals_total{job="healthy"}', values: 0x5 90x20}
+      - {series: 'tokenring_envoy_errors_total{job="healthy", reason="refused"}', values: 0+60x25}
+    promql_expr_test:
+      - expr: group by (alertname, job) (last_over_time(ALERTS{alertstate="firing"}[1d]))
+        eval_time: 25m
+        exp_samples: [{labels: '{alertname="TokenringCallersRefused", job="failing"}', value: 1}]
+  - name: On an older node, Envoy calls are rejected continuously, but not once or for timeouts
     interval: 1m
     input_series:
       - {series: 'tokenring_envoy_errors_total{job="failing", reason="refused"}', values: 0+60x25}
@@ -325,7 +335,7 @@ tests:
     promql_expr_test:
       - expr: group by (alertname, job) (last_over_time(ALERTS{alertstate="firing"}[1d]))
         eval_time: 25m
-        exp_samples: [{labels: '{alertname="TokenringEnvoyCallsRefused", job="failing"}', value: 1}]
+        exp_samples: [{labels: '{alertname="TokenringCallersRefused", job="failing"}', value: 1}]
   - name: Handshakes keep failing, but not in one scan or now and then
     interval: 1m
     input_series:

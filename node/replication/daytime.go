@@ -231,13 +231,5 @@ func (d *daytime) holdsAlone(machine time.Duration) bool {
 // report publishes how far the machine's clock is ahead.
 func (d *daytime) report(ahead time.Duration) {
 	d.behind.Set(-ahead.Seconds())
-	was := d.wrong
 	d.wrong = !clocks.Agree(ahead, 0)
-	switch {
-	case d.wrong && !was:
-		d.log.Warn("the clock of this machine differs from those of the other nodes, so quotas use the cluster's time. Synchronize the clock, "+
-			"for example with NTP", "ahead", ahead.Round(time.Second))
-	case was && !d.wrong:
-		d.log.Info("the clock of this machine is right again")
-	}
 }

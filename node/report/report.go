@@ -117,6 +117,17 @@ type Report struct {
 	EnvoyRules RulesState `json:"envoy_rules,omitempty"`
 	// TLS is nil only from a release that does not report it.
 	TLS *TLS `json:"tls,omitempty"`
+	// RefusedCallers is nil only from a release that does not track them.
+	RefusedCallers []RefusedCaller `json:"refused_callers"`
+	// ClockAhead is how far the machine's clock is ahead of the time that quotas use.
+	ClockAhead time.Duration `json:"clock_ahead_ns,omitempty"`
+}
+
+// A RefusedCaller keeps sending checks that it may not send, the last of them within a minute.
+type RefusedCaller struct {
+	From   string `json:"from"` // its address
+	API    string `json:"api"`
+	Reason string `json:"reason"`
 }
 
 // A RulesState says why a node has no Envoy rules.

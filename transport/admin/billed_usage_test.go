@@ -131,7 +131,7 @@ func TestRefusedEditNamesItsField(t *testing.T) {
 
 func TestNodesThatDifferInProtection(t *testing.T) {
 	var a adviser
-	a.onProtection(setups{{Node: "a", Reply: checkup.Setup{ProtectUsage: new(true)}}, {Node: "b", Reply: checkup.Setup{ProtectUsage: new(false)}}})
+	a.onProtection(checkup.Setups{{Node: "a", Reply: checkup.Setup{ProtectUsage: new(true)}}, {Node: "b", Reply: checkup.Setup{ProtectUsage: new(false)}}})
 	result := check{name: checkProtection}.evaluate(a, nil)
 	if result.Status != statusFailed || !strings.Contains(fmt.Sprint(result), "set on a, but not on b") {
 		t.Errorf("%+v", result)

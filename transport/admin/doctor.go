@@ -20,24 +20,24 @@ import (
 const (
 	checkMembers      = "members"
 	checkDead         = "dead-members"
-	checkSize         = "cluster-size"
-	checkMinNodes     = "min-nodes"
+	checkSize         = checkup.Size
+	checkMinNodes     = checkup.MinNodes
 	checkVersions     = "versions"
 	checkReplication  = "replication"
-	checkZones        = "zones"
+	checkZones        = checkup.Zones
 	checkLinks        = "links"
 	checkDegraded     = "degraded"
-	checkRedis        = "redis"
-	checkCapacity     = "capacity"
-	checkData         = "data"
+	checkRedis        = checkup.Redis
+	checkCapacity     = checkup.Capacity
+	checkData         = checkup.Data
 	checkGaps         = "gaps"
 	checkProtection   = "protect-usage"
-	checkFiles        = "files"
-	checkPeerSecurity = "peer-security"
-	checkClientTLS    = "client-tls"
-	checkCertificates = "certificates"
+	checkFiles        = checkup.Files
+	checkPeerSecurity = checkup.PeerSecurity
+	checkClientTLS    = checkup.ClientTLS
+	checkCertificates = checkup.Certificates
 	checkHandshakes   = "handshakes"
-	checkCallers      = "callers"
+	checkCallers      = checkup.Callers
 )
 
 // A check is one health check of the command "tokenring doctor". It groups the advice on one subject, and has nothing
@@ -62,6 +62,7 @@ var checks = []check{
 	{name: checkReplication, okSummary: "no replica is incomplete or lags", strict: true},
 	{name: checkZones, okSummary: "zones are even, or not in use", needsNoReports: true},
 	{name: checkLinks, okSummary: "no broken or slow link, and no slow member"},
+	{name: checkup.Clock, okSummary: "no clock is known to differ from another"},
 	{name: checkDegraded, okSummary: "no degraded checks in the last minute"},
 	{name: checkRedis, okSummary: "Redis responds and does not evict, or is not in use"},
 	{name: checkCapacity, okSummary: "enough memory and connections"},
@@ -73,7 +74,7 @@ var checks = []check{
 	{name: checkClientTLS, okSummary: "other hosts reach client ports only over TLS"},
 	{name: checkCertificates, okSummary: "no certificate is unusable or near its expiry"},
 	{name: checkHandshakes, okSummary: "no TLS handshake has failed in the last minute"},
-	{name: checkCallers, okSummary: "proxies, limits and plans are known"},
+	{name: checkCallers, okSummary: "none is refused; proxies, limits and plans are known"},
 }
 
 // A diagnosis is the response to GET /v1/doctor.
@@ -131,6 +132,10 @@ func (o *reportCollector) doctor(w http.ResponseWriter, r *http.Request) {
 		respondError(w, err)
 		return
 	}
+	var ahead time.Duration // how far this node's clock is ahead of the caller's
+	if sent, err := http.ParseTime(r.Header.Get("Date")); err == nil {
+		ahead = time.Since(sent)
+	}
 	var gaps adviser
 	var wg sync.WaitGroup
 	wg.Go(func() { gaps = o.adviseOnGaps(r.Context(), true) })
@@ -143,6 +148,7 @@ func (o *reportCollector) doctor(w http.ResponseWriter, r *http.Request) {
 	advice := adviser(slices.DeleteFunc(slices.Clone(latest.Advice), func(a Advice) bool { return a.Check == checkGaps }))
 	advice = append(advice, gaps...)
 	unreported := advice.onChecklist(latest, setups)
+	advice.addFindings(checkup.OfOperatorClock(latest.Node, ahead, len(setups) > 1 || latest.Redis))
 	sortAdvice(advice)
 	d := diagnosis{OK: true, Node: latest.Node, Cluster: latest.Cluster}
 	for _, c := range checks {
@@ -221,31 +227,16 @@ type setupSurveyor interface {
 	Setups(context.Context) survey.Result[checkup.Setup]
 }
 
-// setups are the configurations of the nodes that have responded.
-type setups []survey.Replied[checkup.Setup]
-
-func (o *reportCollector) fetchSetups(ctx context.Context) setups {
+func (o *reportCollector) fetchSetups(ctx context.Context) checkup.Setups {
 	if cluster, ok := o.config.Reports.(setupSurveyor); ok {
 		return cluster.Setups(ctx).Replies
 	}
 	return nil
 }
 
-// where lists the nodes whose setup meets a condition.
-func (all setups) where(condition func(checkup.Setup) bool) string {
-	var ids []string
-	for _, s := range all {
-		if condition(s.Reply) {
-			ids = append(ids, s.Node)
-		}
-	}
-	slices.Sort(ids)
-	return strings.Join(ids, ", ")
-}
-
 // onChecklist adds advice where the cluster deviates from the settings recommended for production. It returns the live
 // members that have not sent both a complete report and their configuration.
-func (a *adviser) onChecklist(latest *timedOverview, all setups) (unreported []string) {
+func (a *adviser) onChecklist(latest *timedOverview, all checkup.Setups) (unreported []string) {
 	var old []string
 	live := 0
 	for _, n := range latest.Nodes {
@@ -270,17 +261,14 @@ func (a *adviser) onChecklist(latest *timedOverview, all setups) (unreported []s
 			strings.Join(old, ", "))
 	}
 	a.onSize(all, live, len(latest.Nodes))
-	a.onSecurity(all)
-	a.onCredentials(all)
-	a.onData(all, latest.Redis)
-	a.onRedis(all)
+	a.addFindings(checkup.OfSetups(all, latest.Redis))
 	a.onProtection(all)
 	return unreported
 }
 
 // onSize reports a cluster that has fewer members than --join has seeds, or fewer than three. A node that has shut down
 // gracefully is not listed as dead, so only the number of seeds reveals that it is missing.
-func (a *adviser) onSize(all setups, live, listed int) {
+func (a *adviser) onSize(all checkup.Setups, live, listed int) {
 	seeds := 0
 	for _, s := range all {
 		seeds = max(seeds, s.Reply.Seeds)
@@ -297,79 +285,13 @@ func (a *adviser) onSize(all setups, live, listed int) {
 	}
 }
 
-func (a *adviser) onSecurity(all setups) {
-	if nodes := all.where(func(s checkup.Setup) bool { return s.OpenToStrangers }); nodes != "" {
-		a.add(checkPeerSecurity, levelWarning, "Create gossip keys and certificates with tokenring init, or keep these ports on a private network.",
-			"Any host that reaches the gossip and peer ports of %s can join the cluster.", nodes)
-	}
-	if nodes := all.where(func(s checkup.Setup) bool { return s.AcceptPlain }); nodes != "" {
-		a.add(checkPeerSecurity, levelWarning, "Restart them without --accept-plain once all nodes have keys and certificates.",
-			"--accept-plain is set on %s, so nodes without keys can join the cluster.", nodes)
-	}
-	const addTLS = "Create certificates with tokenring init, and set --tls-cert and --tls-key. Switch callers to TLS at the same time."
-	var ports []string
-	for _, s := range all {
-		ports = append(ports, s.Reply.PlainPorts...)
-	}
-	slices.Sort(ports)
-	with := all.where(func(s checkup.Setup) bool { return s.ClientTLS })
-	without := all.where(func(s checkup.Setup) bool { return !s.ClientTLS })
-	switch {
-	case with != "" && without != "":
-		a.add(checkClientTLS, levelWarning, addTLS, "Client ports have TLS on %s, but not on %s, "+
-			"so a caller with one TLS setting fails on some nodes.", with, without)
-	case len(ports) > 0:
-		a.add(checkClientTLS, levelWarning, addTLS, "Keys and tokens reach %s in plain text (%s).",
-			all.where(func(s checkup.Setup) bool { return len(s.PlainPorts) > 0 }), strings.Join(slices.Compact(ports), ", "))
-	}
-	if nodes := all.where(func(s checkup.Setup) bool { return s.AnyProxy }); nodes != "" {
-		a.add(checkCallers, levelWarning, "List only the addresses of your proxies in --trusted-proxies.",
-			"Every address is a trusted proxy on %s, so a client can claim another address and evade its limit.", nodes)
-	}
-}
-
-// onCredentials warns of certificates and tokens that a node has loaded without an error, but that make callers fail.
-func (a *adviser) onCredentials(all setups) {
-	const reissue = "Issue a new one with tokenring init --renew or your own CA."
-	if nodes := all.where(func(s checkup.Setup) bool { return s.NamelessCert }); nodes != "" {
-		a.add(checkCertificates, levelWarning, reissue+" It needs a subjectAltName for each name or address that callers use.",
-			"The certificate in --tls-cert on %s names no host, so most callers reject it.", nodes)
-	}
-	if nodes := all.where(func(s checkup.Setup) bool { return s.NonServerCert }); nodes != "" {
-		a.add(checkCertificates, levelWarning, reissue+" Its extended key usage must include serverAuth.",
-			"The certificate in --tls-cert on %s is not for servers, so callers reject it.", nodes)
-	}
-	if len(all) == 0 {
-		return
-	}
-	first := all[0].Reply.Tokens
-	if others := all.where(func(s checkup.Setup) bool { return s.Tokens != first }); others != "" {
-		a.add(checkFiles, levelWarning, "Give all nodes the same --tokens file.",
-			"The tokens of %s differ from those of %s, so only some nodes refuse a caller or a revoked token.",
-			others, all.where(func(s checkup.Setup) bool { return s.Tokens == first }))
-	}
-}
-
-func (a *adviser) onData(all setups, redis bool) {
-	const do = "Start every node with --data on a persistent disk."
-	switch nodes := all.where(func(s checkup.Setup) bool { return !s.Data }); {
-	case nodes == "":
-	case redis:
-		a.add(checkData, levelOK, "If you use them: "+do,
-			"There is no --data on %s. Redis keeps the usage, but a full cluster restart erases bans, grants and limits that commands have set.", nodes)
-	default:
-		a.add(checkData, levelWarning, do,
-			"There is no --data on %s, so a full cluster restart can erase usage, bans, grants and limits that commands have set.", nodes)
-	}
-}
-
 // onProtection recommends --protect-usage, and warns if only some nodes have it. A node of an earlier release cannot have
 // it, and must not stop a rolling upgrade.
-func (a *adviser) onProtection(all setups) {
-	with := all.where(func(s checkup.Setup) bool { return s.ProtectUsage != nil && *s.ProtectUsage })
-	without := all.where(func(s checkup.Setup) bool { return s.ProtectUsage != nil && !*s.ProtectUsage })
-	older := all.where(func(s checkup.Setup) bool { return s.ProtectUsage == nil })
-	billing := all.where(func(s checkup.Setup) bool { return s.Bills })
+func (a *adviser) onProtection(all checkup.Setups) {
+	with := all.Where(func(s checkup.Setup) bool { return s.ProtectUsage != nil && *s.ProtectUsage })
+	without := all.Where(func(s checkup.Setup) bool { return s.ProtectUsage != nil && !*s.ProtectUsage })
+	older := all.Where(func(s checkup.Setup) bool { return s.ProtectUsage == nil })
+	billing := all.Where(func(s checkup.Setup) bool { return s.Bills })
 	switch {
 	case with != "" && without != "":
 		a.add(checkProtection, levelWarning, "Give all nodes the same setting. During that rolling restart, use --ignore protect-usage.",
@@ -379,17 +301,5 @@ func (a *adviser) onProtection(all setups) {
 			"The version on %s is too old for --protect-usage, so an edit or a reset there can still erase billed usage.", older)
 	case with == "" && billing != "":
 		a.add(checkProtection, levelOK, "Start every node with --protect-usage.", "A wrong limits file, an edit or a reset can erase billed usage.")
-	}
-}
-
-func (a *adviser) onRedis(all setups) {
-	isFailing := func(s checkup.Setup) bool { return s.RedisError != "" }
-	if at := slices.IndexFunc(all, func(s survey.Replied[checkup.Setup]) bool { return isFailing(s.Reply) }); at >= 0 {
-		a.add(checkRedis, levelWarning, "Check Redis, --redis-url, and the network between Redis and the nodes.",
-			"Calls to Redis fail on %s: %s.", all.where(isFailing), all[at].Reply.RedisError)
-	}
-	if nodes := all.where(func(s checkup.Setup) bool { return s.RedisEvicts }); nodes != "" {
-		a.add(checkRedis, levelWarning, "Set maxmemory-policy to noeviction, and watch its memory.",
-			"The Redis of %s evicts keys when it is full, and an evicted bucket loses its usage.", nodes)
 	}
 }

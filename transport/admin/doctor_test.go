@@ -121,6 +121,13 @@ func TestDoctor(t *testing.T) {
 		{"stray connections", handshakes("closed", 3), "", "None, unless the caller is yours", false},
 		{"closing caller", handshakes("closed", 4), "handshakes", "last from 192.0.2.7", false},
 		{"failing caller", handshakes("untrusted", 1), "handshakes", "does not trust", false},
+		{"stray TLS", handshakes("unexpected_tls", 3), "", "None, unless", false},
+		{"caller with TLS", handshakes("unexpected_tls", 4), "handshakes", "192.0.2.7", false},
+		{"Envoy of an older node", func(p *patient) { p.report.Troubles = map[string]int{report.EnvoyCalls: 1} }, "callers", "--envoy-callers", false},
+		{"mistyped limit", func(p *patient) {
+			p.report.Troubles, p.report.Undefined = map[string]int{report.UnknownLimit: 10}, map[string]int{"lgin": 10}
+		}, "callers", "lgin", false},
+		{"wrong clock", func(p *patient) { p.report.ClockAhead = -11 * time.Second }, "clock", "b is 11s behind", false},
 		{"other tokens", func(p *patient) { p.setup.Tokens = 7 }, "files", "The tokens of b differ from those of a", false},
 		{"unprotected quota", func(p *patient) { p.setup.Bills = true }, "", "Start every node with --protect-usage", false},
 		{"protected next to an older release", func(p *patient) { p.setup.ProtectUsage = new(true) }, "", "a is too old for --protect-usage", false},
@@ -167,7 +174,7 @@ func TestDeadNodeWhoseAddressIsTaken(t *testing.T) {
 // Scripts name the checks, so none may go.
 func TestDoctorNamesItsChecks(t *testing.T) {
 	_, h := newPatient(t)
-	const names = "members, dead-members, cluster-size, min-nodes, versions, replication, zones, links, degraded, redis, capacity, " +
+	const names = "members, dead-members, cluster-size, min-nodes, versions, replication, zones, links, clock, degraded, redis, capacity, " +
 		"data, gaps, protect-usage, files, peer-security, client-tls, certificates, handshakes, callers"
 	w := ask(h, http.MethodGet, "/v1/doctor?ignore=data,tls")
 	if w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), `\"tls\" is not a check: expected some of `+names) {

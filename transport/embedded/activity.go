@@ -7,6 +7,7 @@ import (
 	"github.com/tokenring/tokenring/transport/internal/checkup"
 	"github.com/tokenring/tokenring/transport/internal/events"
 	"github.com/tokenring/tokenring/transport/internal/handshake"
+	"github.com/tokenring/tokenring/transport/internal/refused"
 	"github.com/tokenring/tokenring/transport/internal/survey"
 	"github.com/tokenring/tokenring/transport/internal/traffic"
 )
@@ -17,6 +18,7 @@ type activity struct {
 	events     *events.Log        // the feed of denials, lockouts and reached quota thresholds
 	traffic    *traffic.Sampler   // the sample of checks on which `tokenring limits suggest` is based
 	handshakes *handshake.Monitor // records failed TLS handshakes
+	refusals   *refused.Monitor   // records refused callers
 
 	survey *survey.Cluster                        // sends requests to all members, to collect what each has recorded
 	setups *survey.Topic[struct{}, checkup.Setup] // collects the members' settings for the health checks of `tokenring doctor`
@@ -41,7 +43,10 @@ func (n *Node) newActivity(incarnation uint64) *activity {
 	for _, name := range c.LogEvents {
 		eventsConfig.Logged = append(eventsConfig.Logged, events.Type(name))
 	}
+	refusals := refused.New(c.Registry, n.log)
+	refusals.Defined = n.isDefined
 	return &activity{
+		refusals:   refusals,
 		survey:     cluster,
 		traffic:    traffic.New(activityBytes(c.MaxMemory, traffic.MaxBytes), cluster, n.parametersOf),
 		setups:     survey.Register(cluster, "setup", setupTimeout, func(struct{}) checkup.Setup { return reports{n}.setup() }),
@@ -49,6 +54,8 @@ func (n *Node) newActivity(incarnation uint64) *activity {
 		handshakes: handshake.New(c.Registry, n.log),
 	}
 }
+
+func (n *Node) isDefined(limit string) bool { return n.core.Limits().Resolve(limit, "") != nil }
 
 // activityBytes returns how much of Config.MaxMemory the feed of recent events and the sample of recent checks may each
 // use, up to a ceiling.

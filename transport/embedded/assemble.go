@@ -62,6 +62,7 @@ func New(c Config) (n *Node, err error) {
 func assemble(c Config) (*Node, error) {
 	n := &Node{config: c, recentLogs: &report.Events{}, recorder: report.New(c.Registry), stopTasks: func() {}}
 	n.log = slog.New(n.recentLogs.Handler(c.Logger.Handler()))
+	n.setupFindings().Log(n.log)
 	incarnation := 1 + rand.Uint64N(1<<63) // distinguishes this run of the node from others with the same ID
 	refused := refusals.New(c.Registry, n.log)
 

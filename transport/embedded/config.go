@@ -180,6 +180,10 @@ type Config struct {
 	// TracerProvider receives an OpenTelemetry span for each call over HTTP, gRPC or [Node.Client]. Shut it down after
 	// the node has stopped. By default, tracing is off.
 	TracerProvider trace.TracerProvider
+
+	// Warnings returns the program's current warnings about its own settings, which `tokenring doctor` lists as notes. It may be
+	// nil, and must be safe for concurrent use.
+	Warnings func() []string
 }
 
 // DefaultConfig returns the settings of `tokenring serve` without any flags, except that ID and Ports are not set.

@@ -76,6 +76,7 @@ func (n *Node) buildEnvoy(deps serverDeps, grpcConns *connlimit.Limiter) {
 	c := *n.config.Envoy
 	c.Limiter = n.core
 	c.Identity = deps.identity
+	c.Refusals = n.activity.refusals
 	c.Queue = deps.queue
 	c.Metrics = n.config.Registry
 	c.Logger = n.log
@@ -102,6 +103,7 @@ func (n *Node) newHTTPServer(deps serverDeps) *httpapi.Server {
 		Limiter:  n.core,
 		Leases:   n.core,
 		Identity: deps.identity,
+		Refusals: n.activity.refusals,
 		Queue:    deps.queue,
 		Identify: n.core.Identify,
 		MissingHeader: func(limit, header string) {
@@ -110,7 +112,7 @@ func (n *Node) newHTTPServer(deps serverDeps) *httpapi.Server {
 		},
 		PlanFrom:       n.core.PlanFrom,
 		Reserves:       n.core.Reserves,
-		Defined:        func(limit string) bool { return n.core.Limits().Resolve(limit, "") != nil },
+		Defined:        n.isDefined,
 		MaxSleepers:    min(c.MaxSleepers, max(1, c.MaxConns/2)), // each delayed request occupies a connection
 		Metrics:        c.Registry,
 		Ready:          n.health.NotReady,
@@ -133,6 +135,7 @@ func (n *Node) newGRPCServer(deps serverDeps, streams *connlimit.Limiter) *grpca
 		Limiter:        n.core,
 		Leases:         n.core,
 		Identity:       deps.identity,
+		Refusals:       n.activity.refusals,
 		Queue:          deps.queue,
 		Streams:        streams,
 		CallTimeout:    5*time.Second + 2*c.ForwardTimeout,
@@ -155,6 +158,7 @@ func (n *Node) newRESPServer(deps serverDeps, parts backendParts) *resp.Server {
 		Limiter:     n.core,
 		Leases:      n.core,
 		Identity:    deps.identity,
+		Refusals:    n.activity.refusals,
 		Queue:       deps.queue,
 		TLS:         deps.otherTLS,
 		IdleTimeout: c.KeepAlive,

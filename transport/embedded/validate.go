@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math"
 	"net"
 	"net/netip"
@@ -355,36 +354,13 @@ func (p *problems) checkSecurity(c *Config, adminAddr string) {
 	}
 }
 
-// logWarnings logs the settings that Validate rejects but New tolerates, and valid settings that are insecure or
-// probably a mistake.
+// logWarnings logs the settings that Validate rejects but New tolerates.
 func (c *Config) logWarnings(found problems) {
 	log := c.Logger
 	for _, p := range found {
 		log.Warn("the node starts with a setting that tokenring serve refuses", "error", p)
 		if p.Field == "Ports.Admin" {
 			log.Warn("the admin port refuses other machines, since no token has the admin or read permission")
-		}
-	}
-	if c.anyHostCanJoin() {
-		log.Warn("any machine that reaches the gossip and peer ports can join this cluster: " +
-			"keep these ports on a private network, or use --gossip-keys and --peer-cert")
-	}
-	adminLacksTLS := c.ClientCerts == nil || c.PlainHTTP
-	if input.Exposed(tcpAddr(c.Ports.Admin)) && c.Tokens != nil && adminLacksTLS {
-		log.Warn("the admin port has no TLS, so tokens and keys that operators send can be read on the network: " +
-			"use --tls-cert and --tls-key")
-	}
-	if c.Zone != "" && c.Backend == BackendCluster && c.Replicas == 0 {
-		log.Warn("--zone has no effect with --replicas 0, because there are no replicas to place in another zone")
-	}
-	if c.Backend == BackendRedis && len(c.Join) == 0 {
-		log.Warn("Redis has only the usage, so nodes that share it without --join do not share bans, grants, edits of limits or events: " +
-			"set --join, unless this is the only node")
-	}
-	for _, p := range c.TrustedProxies {
-		if matchesEveryAddress(p) {
-			log.Warn("every address is a trusted proxy, so each client can claim another address and evade its limit: "+
-				"name only the addresses of your proxies", "trusted-proxies", p)
 		}
 	}
 }
@@ -396,19 +372,3 @@ func (c *Config) anyHostCanJoin() bool {
 
 // matchesEveryAddress reports whether p is 0.0.0.0/0 or ::/0.
 func matchesEveryAddress(p netip.Prefix) bool { return p.Bits() == 0 }
-
-// warnAboutAcceptPlain warns every hour, until ctx is done, that nodes without keys can join. Config.AcceptPlain is
-// meant to be set only while a cluster is being switched to encryption.
-func warnAboutAcceptPlain(ctx context.Context, log *slog.Logger) {
-	hourly := time.NewTicker(time.Hour)
-	defer hourly.Stop()
-	for {
-		log.Warn("nodes without keys and certificates can join this cluster: " +
-			"restart this node without --accept-plain once all nodes have them")
-		select {
-		case <-ctx.Done():
-			return
-		case <-hourly.C:
-		}
-	}
-}

@@ -39,6 +39,7 @@ import (
 	"github.com/tokenring/tokenring/transport/fairqueue"
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/internal/admission"
+	refusals "github.com/tokenring/tokenring/transport/internal/refused"
 	"github.com/tokenring/tokenring/transport/internal/tracing"
 	"github.com/tokenring/tokenring/transport/request"
 )
@@ -76,6 +77,9 @@ type Config struct {
 	Logger   *slog.Logger
 
 	TracerProvider trace.TracerProvider // nil if tracing is off
+
+	// Refusals records refused callers. Only package embedded sets it.
+	Refusals *refusals.Monitor
 }
 
 // Headers are the names of headers that carry the figures of a limit. The zero value adds none.
@@ -128,7 +132,7 @@ func New(c Config) *Service {
 		config: c, tracer: tracer, metrics: newMetrics(c.Metrics),
 		callers: admission.EnvoyCallers{Networks: c.Callers, Own: c.OwnNetworks, Certified: c.Certified},
 		gate: admission.New(admission.Config{
-			Limiter: admission.ForEnvoy(c.Limiter), Identity: c.Identity, Queue: c.Queue, Logger: c.Logger, Tracer: tracer,
+			Limiter: admission.ForEnvoy(c.Limiter), Identity: c.Identity, Refusals: c.Refusals, Queue: c.Queue, Logger: c.Logger, Tracer: tracer,
 		}),
 	}
 }

@@ -220,11 +220,12 @@ func TestCallers(t *testing.T) {
 			}
 			s := New(config)
 			for range 3 {
-				if _, err := s.gate.AdmitEnvoy(&s.callers, identity.Evidence{Peer: netip.MustParseAddr(c.from), ForwardedFor: c.forwardedFor}); (err == nil) != c.want {
-					t.Errorf("got %v, want admitted %v", err, c.want)
+				from := identity.Evidence{Peer: netip.MustParseAddr(c.from), ForwardedFor: c.forwardedFor}
+				if code, _, _ := s.JSON(t.Context(), from, []byte(`{"descriptors":[]}`)); (code != 403) != c.want {
+					t.Errorf("got %v, want admitted %v", code, c.want)
 				}
 			}
-			if lines := strings.Count(log.String(), "--envoy-callers"); (lines == 1) == c.want {
+			if lines := strings.Count(log.String(), "caller="); (lines == 1) == c.want {
 				t.Errorf("logged %d lines:\n%s", lines, &log)
 			}
 		})

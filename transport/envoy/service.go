@@ -65,6 +65,9 @@ func (s *Service) JSON(ctx context.Context, from identity.Evidence, body []byte)
 func (s *Service) fromJSON(ctx context.Context, from identity.Evidence, body []byte, turn *fairqueue.Turn) (*rlsv3.RateLimitResponse, error) {
 	client, err := s.gate.AdmitEnvoy(&s.callers, from)
 	if err != nil {
+		if bytes.Contains(body, []byte(`"descriptors"`)) { // scanners try /json too
+			s.gate.RefusedEnvoy(&s.callers, from, err)
+		}
 		return nil, admission.Status(err)
 	}
 	if *turn, err = s.gate.Wait(ctx, from.Peer, len(body)); err != nil {

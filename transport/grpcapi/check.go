@@ -93,6 +93,7 @@ func (s *Server) decideInto(
 	})
 	a := askeds.Get().(*asked)
 	defer a.drop()
+	recorded := false // a refused batch counts once
 	for i, m := range checks {
 		results[i] = &messages[i]
 		results[i].Id, results[i].DryRun = m.GetId(), m.GetDryRun()
@@ -104,6 +105,9 @@ func (s *Server) decideInto(
 		if err != nil {
 			results[i].Error = errorOf(err)
 			s.refused(ctx, err)
+			if !recorded {
+				recorded = s.gate.Refused("gRPC", s.gate.EvidenceOf(ctx), &r, err)
+			}
 			s.tracer.Span(ctx).Rejected(err)
 			continue
 		}

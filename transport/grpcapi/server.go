@@ -48,6 +48,7 @@ import (
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/internal/admission"
 	"github.com/tokenring/tokenring/transport/internal/handshake"
+	"github.com/tokenring/tokenring/transport/internal/refused"
 	"github.com/tokenring/tokenring/transport/internal/tracing"
 	"github.com/tokenring/tokenring/transport/request"
 )
@@ -86,6 +87,9 @@ type Config struct {
 	Logger              *slog.Logger
 	// TracerProvider receives a span for each call, and for each message of a stream. If nil, tracing is off.
 	TracerProvider trace.TracerProvider
+
+	// Refusals records refused callers. Only package embedded sets it.
+	Refusals *refused.Monitor
 }
 
 // A Guest is another service on the same port. It finds out by itself who may call it.
@@ -139,7 +143,7 @@ func New(c Config) *Server {
 	tracer := tracing.New(c.TracerProvider)
 	s := &Server{
 		gate: admission.New(admission.Config{
-			Limiter: c.Limiter, Leases: c.Leases, Identity: c.Identity, Queue: c.Queue, Logger: c.Logger, Tracer: tracer,
+			Limiter: c.Limiter, Leases: c.Leases, Identity: c.Identity, Refusals: c.Refusals, Queue: c.Queue, Logger: c.Logger, Tracer: tracer,
 		}),
 		tracer: tracer, identity: c.Identity, streams: c.Streams, log: c.Logger, health: health.NewServer(),
 	}
@@ -203,6 +207,9 @@ func (s *Server) greet(ctx context.Context, call *tap.Info) (context.Context, er
 		!strings.HasPrefix(call.FullMethodName, "/"+healthv1.Health_ServiceDesc.ServiceName+"/") {
 		client, err := s.client(ctx)
 		if err != nil {
+			if single || call.FullMethodName == tokenringv1.RateLimitService_CheckStream_FullMethodName {
+				s.gate.Refused("gRPC", s.gate.EvidenceOf(ctx), nil, &request.Error{Code: request.Unauthenticated, Message: status.Convert(err).Message()})
+			}
 			s.traceRefusal(ctx, call.FullMethodName, err)
 			return ctx, err
 		}

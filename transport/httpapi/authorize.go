@@ -20,6 +20,8 @@ func (s *Server) authorize(x *exchange) error {
 		x.conn.gateway = true
 	}
 	if err := s.gate.AdmitGateway(x.peer); err != nil {
+		a, _ := s.readAuthorization(x) // it has the limits even after an error
+		s.gate.RefusedGateway(x.peer, a.Limits, err)
 		return err
 	}
 	a, err := s.readAuthorization(x)

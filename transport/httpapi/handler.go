@@ -44,10 +44,11 @@ type exchange struct {
 
 	reply
 
-	fields  fields
-	checks  []node.Check
-	answers []node.Answer
-	wrong   []error // what is wrong with each entry of a batch; nil for the entries that are in checks
+	recorded bool // as a refused call, which counts once for a batch
+	fields   fields
+	checks   []node.Check
+	answers  []node.Answer
+	wrong    []error // what is wrong with each entry of a batch; nil for the entries that are in checks
 }
 
 // A reply is the response to a request. The values of all headers are in one buffer, one after another.
@@ -172,7 +173,7 @@ func (x *exchange) acceptBody(most int) error {
 func (s *Server) check(x *exchange) error {
 	client, err := s.admitAndBuildChecks(x)
 	if err != nil {
-		s.refused(x, err)
+		s.refused(x, &x.fields.Request, err)
 		return err
 	}
 	if err := x.dropAbandoned(); err != nil {
@@ -248,10 +249,23 @@ func (s *Server) admit(x *exchange) (identity.Client, error) {
 	return client, err
 }
 
-// refused reports the error of a check, which a client certificate may have prevented.
-func (s *Server) refused(x *exchange, err error) {
+// refused reports the error of a check, which a permission or a client certificate may have prevented. check may be nil.
+func (s *Server) refused(x *exchange, check *request.Request, err error) {
+	e := s.evidenceWithToken(x)
+	if !x.recorded {
+		x.recorded = s.gate.Refused("HTTP", e, check, err)
+	}
 	if x.conn != nil {
-		handshake.ListenerOf(x.conn.Conn).Refused(s.evidenceWithToken(x), err)
+		handshake.ListenerOf(x.conn.Conn).Refused(e, err)
+	}
+}
+
+// refusedBatch is refused for a batch whose sender is not admitted. Such a sender must not cause more work than with a single check.
+func (s *Server) refusedBatch(x *exchange, refusal error) {
+	if len(x.body) > maxCheckBody {
+		s.refused(x, nil, refusal)
+	} else if d, err := newDecoder(x.body); err == nil {
+		_ = d.checks(&x.fields, func(error) { s.refused(x, &x.fields.Request, refusal) }) // the response is the refusal in any case
 	}
 }
 
@@ -267,7 +281,7 @@ func (s *Server) postChecks(x *exchange) error {
 	}
 	client, err := s.admit(x)
 	if err != nil {
-		s.refused(x, err)
+		s.refusedBatch(x, err)
 		return err
 	}
 	turn, err := s.gate.Wait(x.ctx, x.peer, len(x.body))
@@ -285,7 +299,7 @@ func (s *Server) postChecks(x *exchange) error {
 		}
 		if wrong != nil {
 			x.span.Rejected(wrong)
-			s.refused(x, wrong)
+			s.refused(x, &x.fields.Request, wrong)
 		}
 		x.wrong = append(x.wrong, wrong)
 	})

@@ -35,6 +35,7 @@ import (
 	"github.com/tokenring/tokenring/transport/fairqueue"
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/internal/admission"
+	"github.com/tokenring/tokenring/transport/internal/refused"
 	"github.com/tokenring/tokenring/transport/internal/tracing"
 	"github.com/tokenring/tokenring/transport/request"
 	"github.com/tokenring/tokenring/transport/sockets"
@@ -78,6 +79,9 @@ type Config struct {
 	WriteTimeout time.Duration // for a whole reply; 10 s
 	IdleTimeout  time.Duration // between two requests; 2 min
 	Logger       *slog.Logger
+
+	// Refusals records refused callers. Only package embedded sets it.
+	Refusals *refused.Monitor
 }
 
 func (c Config) withDefaults() Config {
@@ -142,7 +146,7 @@ func New(c Config) *Server {
 	tracer := tracing.New(c.TracerProvider)
 	s := &Server{
 		gate: admission.New(admission.Config{
-			Limiter: c.Limiter, Leases: c.Leases, Identity: c.Identity, Queue: c.Queue, Logger: c.Logger,
+			Limiter: c.Limiter, Leases: c.Leases, Identity: c.Identity, Refusals: c.Refusals, Queue: c.Queue, Logger: c.Logger,
 			Identify: c.Identify, MissingHeader: c.MissingHeader, PlanFrom: c.PlanFrom, Tracer: tracer,
 		}),
 		routes:   routesOf(c),

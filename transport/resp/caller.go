@@ -66,6 +66,7 @@ func (c *conn) admitKeys() error {
 func (c *conn) admitCheck() error {
 	err := c.admitKeys()
 	if err != nil {
+		c.refused(err)
 		handshake.ListenerOf(c.net).Refused(c.caller.evidence, &request.Error{Code: request.PermissionDenied})
 	}
 	return err
@@ -88,7 +89,13 @@ func (c *conn) authenticate(token []byte) error {
 	c.authorization, c.caller.known = "Bearer "+string(token), false
 	err := c.admit()
 	if err != nil {
+		c.refused(err) // a client with a wrong password gets no further
 		c.authorization, c.caller.known = before, false
 	}
 	return err
+}
+
+// refused records that the client was refused.
+func (c *conn) refused(err error) {
+	c.server.gate.Refused("RESP", c.caller.evidence, nil, &request.Error{Code: request.PermissionDenied, Message: err.Error()})
 }

@@ -28,6 +28,7 @@ import (
 	"github.com/tokenring/tokenring/transport/fairqueue"
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/internal/admission"
+	"github.com/tokenring/tokenring/transport/internal/refused"
 	"github.com/tokenring/tokenring/transport/request"
 	"github.com/tokenring/tokenring/transport/sockets"
 )
@@ -52,6 +53,9 @@ type Config struct {
 	IdleTimeout time.Duration
 	Logger      *slog.Logger
 	Audit       *slog.Logger // gets a line for each bucket that DEL or UNLINK resets; may be nil
+
+	// Refusals records refused callers. Only package embedded sets it.
+	Refusals *refused.Monitor
 }
 
 // Server answers Redis clients.
@@ -74,7 +78,7 @@ func New(c Config) *Server {
 		c.Others = func() []Node { return nil }
 	}
 	s := &Server{config: c}
-	s.gate = admission.New(admission.Config{Limiter: c.Limiter, Leases: c.Leases, Identity: c.Identity, Queue: c.Queue, Logger: c.Logger})
+	s.gate = admission.New(admission.Config{Limiter: c.Limiter, Leases: c.Leases, Identity: c.Identity, Refusals: c.Refusals, Queue: c.Queue, Logger: c.Logger})
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.serving, s.stop = context.WithCancel(context.Background())
 	return s

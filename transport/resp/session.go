@@ -39,6 +39,9 @@ func hello(c *conn, cmd command) (err error) {
 	}
 	if err == nil {
 		err = c.admit()
+		if err != nil {
+			c.refused(err) // a RESP3 client without a password gets no further
+		}
 	}
 	if err != nil {
 		return err

@@ -20,10 +20,13 @@ import (
 	"runtime/debug"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/transport/fairqueue"
 	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/internal/refused"
 	"github.com/tokenring/tokenring/transport/internal/tracing"
 	"github.com/tokenring/tokenring/transport/request"
 )
@@ -36,6 +39,7 @@ type Config struct {
 	Queue    *fairqueue.Queue // nil lets no message wait
 	Logger   *slog.Logger     // nil logs nothing
 	Tracer   *tracing.Tracer  // nil if tracing is off
+	Refusals *refused.Monitor // if nil, refusals are only logged
 
 	// Identify returns the header that identifies the clients of a limit, or "". Only gateways need it.
 	Identify func(limit string) string
@@ -54,6 +58,9 @@ type Gate struct {
 // New returns a gate.
 func New(c Config) *Gate {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	if c.Refusals == nil {
+		c.Refusals = refused.New(prometheus.NewRegistry(), c.Logger)
+	}
 	g := &Gate{config: c}
 	if c.Identity != nil {
 		g.quiet = c.Identity.Quiet()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
-	"log/slog"
 	"math"
 	"net/netip"
 	"slices"
@@ -16,6 +15,8 @@ import (
 
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/internal/checkup"
+	"github.com/tokenring/tokenring/transport/internal/refused"
 	"github.com/tokenring/tokenring/transport/request"
 )
 
@@ -38,9 +39,8 @@ type EnvoyCallers struct {
 	// Certified verifies the client certificate of a gRPC call. If it is set, nothing else admits such a call.
 	Certified func(tls.ConnectionState) error
 
-	strangers strangers
-	defaults  []netip.Prefix
-	once      sync.Once // sets defaults
+	defaults []netip.Prefix
+	once     sync.Once // sets defaults
 }
 
 // networks returns the networks that admit a caller.
@@ -78,7 +78,6 @@ func (g *Gate) AdmitEnvoy(callers *EnvoyCallers, e identity.Evidence) (identity.
 	default:
 		err = &request.Error{Code: request.PermissionDenied, Message: fmt.Sprintf("%v is not in --envoy-callers", client.Addr)}
 	}
-	callers.strangers.note(g.config.Logger, client)
 	return identity.Client{}, err
 }
 
@@ -88,7 +87,7 @@ func (g *Gate) TrustsEnvoy(callers *EnvoyCallers, e identity.Evidence) bool {
 	return err == nil && client.Trusted
 }
 
-// AdmitEnvoyCall is AdmitEnvoy for a gRPC call.
+// AdmitEnvoyCall is AdmitEnvoy for a gRPC call. It records a refusal.
 func (g *Gate) AdmitEnvoyCall(ctx context.Context, callers *EnvoyCallers) (identity.Client, error) {
 	p, connected := peer.FromContext(ctx)
 	switch {
@@ -99,14 +98,17 @@ func (g *Gate) AdmitEnvoyCall(ctx context.Context, callers *EnvoyCallers) (ident
 	case callers.Certified != nil:
 		info, _ := p.AuthInfo.(credentials.TLSInfo)
 		if err := callers.Certified(info.State); err != nil {
-			if caller := identity.Peer(p.Addr).Unmap(); callers.strangers.isFirst(caller) {
-				g.config.Logger.Warn("refused a call of Envoy's rate limit service because of its client certificate", "caller", caller, "error", err)
-			}
+			g.config.Refusals.Add(refused.Call{From: identity.Peer(p.Addr), API: "Envoy", Reason: checkup.NoCertificate, Err: err})
 			return identity.Client{}, &request.Error{Code: request.Unauthenticated, Message: err.Error()}
 		}
 		return identity.Client{Addr: identity.Peer(p.Addr), Trusted: true}, nil
 	}
-	return g.AdmitEnvoy(callers, g.EvidenceOf(ctx))
+	e := g.EvidenceOf(ctx)
+	client, err := g.AdmitEnvoy(callers, e)
+	if err != nil {
+		g.RefusedEnvoy(callers, e, err)
+	}
+	return client, err
 }
 
 // A TimedLimiter decides checks within the time that a caller has, as node.Node does.
@@ -128,53 +130,4 @@ func (l beforeDeadline) Check(ctx context.Context, waited time.Duration, checks 
 		budget = time.Until(end) / 2
 	}
 	l.limiter.CheckWithin(ctx, node.BudgetAfter(waited, budget), checks, answers)
-}
-
-// strangers logs who was refused, once for each network.
-type strangers struct {
-	mu    sync.Mutex // guards known
-	known map[netip.Prefix]bool
-}
-
-// mostStrangers bounds how many lines refused callers can cause.
-const mostStrangers = 100
-
-// networkOf returns the network that the log suggests for a caller, or the zero value for an unknown address.
-func networkOf(caller netip.Addr) netip.Prefix {
-	bits := 24
-	if caller.Is6() {
-		bits = 64
-	}
-	network, _ := caller.Prefix(bits)
-	return network
-}
-
-// isFirst records a refused caller, and reports whether to log it.
-func (s *strangers) isFirst(caller netip.Addr) bool {
-	network := networkOf(caller)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.known[network] || len(s.known) >= mostStrangers {
-		return false
-	}
-	if s.known == nil {
-		s.known = map[netip.Prefix]bool{}
-	}
-	s.known[network] = true
-	return true
-}
-
-func (s *strangers) note(log *slog.Logger, client identity.Client) {
-	caller := client.Addr
-	if !s.isFirst(caller) {
-		return
-	}
-	if client.Doubt != nil {
-		log.Warn("refused a call of Envoy's rate limit service, since its proxy does not identify the caller: correct the header. "+
-			"An Envoy that sends none has to be in --envoy-callers", "proxy", caller, "error", client.Doubt)
-		return
-	}
-	log.Warn("refused a call of Envoy's rate limit service: if the caller is your Envoy, "+
-		"add its network to --envoy-callers (TOKENRING_ENVOY_CALLERS). That setting replaces the default, so list all your Envoys",
-		"caller", caller, "network", networkOf(caller))
 }

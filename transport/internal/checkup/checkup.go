@@ -1,27 +1,64 @@
-// Package checkup has what a node tells tokenring doctor beyond its report. These are facts: package admin has the rules.
+// Package checkup has the rules that the log, the admin page and tokenring doctor share. Each is a pure function from facts
+// to findings. A node applies them to its own facts for its log, and package admin to those of all nodes.
 package checkup
 
-// A Setup says how a node is set up. Nodes send it to each other as JSON, so later releases may add fields.
-type Setup struct {
-	OpenToStrangers bool `json:"open_to_strangers,omitempty"` // other hosts reach its gossip or peer port, and need no keys to join
-	AcceptPlain     bool `json:"accept_plain,omitempty"`
+import (
+	"context"
+	"fmt"
+	"log/slog"
+)
 
-	ClientTLS  bool     `json:"client_tls,omitempty"`  // it has a certificate for clients
-	PlainPorts []string `json:"plain_ports,omitempty"` // flags of the client ports that other hosts reach without TLS
+// The checks of tokenring doctor to which these rules belong.
+const (
+	Size         = "cluster-size"
+	MinNodes     = "min-nodes"
+	Zones        = "zones"
+	Clock        = "clock"
+	Redis        = "redis"
+	Capacity     = "capacity"
+	Data         = "data"
+	Files        = "files"
+	PeerSecurity = "peer-security"
+	ClientTLS    = "client-tls"
+	Certificates = "certificates"
+	Callers      = "callers"
+)
 
-	NamelessCert  bool `json:"nameless_cert,omitempty"`   // its certificate for clients has no DNS name and no IP address
-	NonServerCert bool `json:"non_server_cert,omitempty"` // the extended key usage of that excludes servers
+// A Level says how a finding is shown.
+type Level int
 
-	Tokens uint32 `json:"tokens,omitempty"` // the digest of its tokens; 0 without any
+// The levels.
+const (
+	Fault   Level = iota // doctor fails, and the log warns
+	Doubt                // it may be intended: doctor notes it, and the log warns
+	Default              // a default that is unfit for production: doctor fails, and the log informs
+	Hint                 // doctor notes it, and the log informs
+)
 
-	AnyProxy bool `json:"any_proxy,omitempty"` // every address is a trusted proxy
+// A Finding is a problem with its remedy.
+type Finding struct {
+	Check    string
+	Level    Level
+	Text, Do string
+}
 
-	Data  bool `json:"data,omitempty"`  // it has --data
-	Seeds int  `json:"seeds,omitempty"` // different addresses in --join
+// NeedsAction reports whether the finding fails its check.
+func (f Finding) NeedsAction() bool { return f.Level == Fault || f.Level == Default }
 
-	ProtectUsage *bool `json:"protect_usage,omitempty"` // nil from a release that lacks the setting
-	Bills        bool  `json:"bills,omitempty"`         // it has a billed quota
+// Findings are the result of a rule.
+type Findings []Finding
 
-	RedisError  string `json:"redis_error,omitempty"`  // why Redis has not responded just now
-	RedisEvicts bool   `json:"redis_evicts,omitempty"` // a Redis server evicts keys when it is full
+func (found *Findings) add(check string, level Level, do, format string, args ...any) {
+	*found = append(*found, Finding{check, level, fmt.Sprintf(format, args...), do})
+}
+
+// Log writes a line for each finding.
+func (found Findings) Log(log *slog.Logger, attrs ...any) {
+	for _, f := range found {
+		level := slog.LevelInfo
+		if f.Level == Fault || f.Level == Doubt {
+			level = slog.LevelWarn
+		}
+		log.With(attrs...).Log(context.Background(), level, f.Text, "check", f.Check, "remedy", f.Do)
+	}
 }

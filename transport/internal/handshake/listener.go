@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"regexp"
 	"sync/atomic"
 	"time"
 
@@ -19,6 +20,9 @@ import (
 
 // probe begins the request with which tokenring health finds out whether its own node speaks TLS.
 var probe = []byte("GET /readyz?probe ")
+
+// ownRequest matches the first bytes of a node's callers: a path of its HTTP APIs, HTTP/2, a PROXY header, or a Redis command.
+var ownRequest = regexp.MustCompile(`^([A-Z]+ /(v1/|json |readyz|health|metrics)|PRI \* |PROXY |\r\n\r\n\x00|\*\d+\r\n)`)
 
 // A Port describes a client port.
 type Port struct {
@@ -127,6 +131,8 @@ func (c *conn) begin(first []byte) {
 	case isTLS:
 		c.pending, c.since = true, time.Now()
 	case c.peer().IsLoopback() && (p.PlainOnLoopback || bytes.HasPrefix(first, probe)):
+	case !ownRequest.Match(first): // a scanner
+		c.owner.monitor.total.WithLabelValues(p.Name, string(Plaintext)).Inc()
 	default:
 		c.owner.fail(Plaintext, c.peer(), nil)
 	}

@@ -83,6 +83,7 @@ func serve(ctx context.Context, s Settings, p Process, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
+	c.Warnings = s.warnings
 	c.TracerProvider = tracing.Provider()
 	if c.Data != nil {
 		defer c.Data.Close()

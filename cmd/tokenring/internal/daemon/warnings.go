@@ -2,17 +2,37 @@ package daemon
 
 import (
 	"fmt"
+	"io"
 	"log/slog"
 	"net/netip"
 	"strings"
 
 	"github.com/tokenring/tokenring/input"
 	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/node/report"
 )
 
 // warn logs settings that are valid, but insecure or probably a mistake. Package embedded logs those that do
 // not depend on flags and files.
 func (s *Settings) warn(log *slog.Logger) {
+	s.warnOfSettings(log)
+	warnOfLimits(s.Limits, s.LimitsFile, log)
+}
+
+// warnings returns what warnOfSettings would log now, for tokenring doctor.
+func (s *Settings) warnings() (all []string) {
+	var lines report.Events
+	s.warnOfSettings(slog.New(lines.Handler(slog.NewTextHandler(io.Discard, nil))))
+	for _, line := range lines.List() {
+		if line.About != "" {
+			line.Text += " (" + line.About + ")"
+		}
+		all = append(all, line.Text)
+	}
+	return all
+}
+
+func (s *Settings) warnOfSettings(log *slog.Logger) {
 	if len(s.withoutValue) > 0 {
 		log.Warn("settings were given without a value: set the variables that they come from, or leave the settings out",
 			"settings", strings.Join(s.withoutValue, ","))
@@ -22,7 +42,6 @@ func (s *Settings) warn(log *slog.Logger) {
 	s.warnOfReaders(log)
 	s.warnOfAnonymous(log)
 	s.warnOfNetworks(log)
-	warnOfLimits(s.Limits, s.LimitsFile, log)
 }
 
 func warnOfOverrides(all []override, log *slog.Logger) {

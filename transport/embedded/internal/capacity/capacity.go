@@ -15,6 +15,7 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/report"
+	"github.com/tokenring/tokenring/transport/internal/checkup"
 )
 
 const (
@@ -179,11 +180,8 @@ func (m *Monitor) checkLoad() {
 	cleared := !report.LacksHeadroom(used*hysteresis, usedAfter*hysteresis)
 	warn, ended := m.noHeadroom.update(firing, cleared)
 	switch {
-	case warn && usedAfter > 0:
-		m.log.Warn("no headroom: the cluster could not lose a node without evicting usage. Raise "+m.flagToRaise+" or add nodes",
-			"used", percent(used), "after_node_loss", percent(usedAfter))
 	case warn:
-		m.log.Warn("no headroom: at 100% new keys evict usage. Raise "+m.flagToRaise+" or add nodes", "used", percent(used))
+		checkup.OfHeadroom("this node", used, usedAfter, m.flagToRaise).Log(m.log, "used", percent(used), "after_node_loss", percent(usedAfter))
 	case ended:
 		m.log.Info("this node has headroom again", "used", percent(used))
 	}
@@ -198,8 +196,7 @@ func (m *Monitor) checkReplicas() {
 	warn, ended := m.incompleteReplicas.update(partitions > 0, partitions == 0)
 	switch {
 	case warn:
-		m.log.Warn("replicas on this node have lost buckets to eviction, so a failover would lose usage. Raise --max-memory or add nodes",
-			"partitions", partitions)
+		checkup.OfEvictedReplicas("this node", partitions).Log(m.log, "partitions", partitions)
 	case ended:
 		m.log.Info("all replicas on this node are complete again")
 	}

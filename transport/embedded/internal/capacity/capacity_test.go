@@ -39,12 +39,12 @@ func TestHeadroomWarnings(t *testing.T) {
 		logs  string
 	}{
 		{1, bucket.Load{Keys: 0.8}, ""},
-		{1, bucket.Load{Keys: 0.95}, "new keys evict usage. Raise --max-keys"},
+		{1, bucket.Load{Keys: 0.95}, "Raise --max-keys"},
 		{1, bucket.Load{Keys: 0.99}, ""},
 		{1, bucket.Load{Keys: 0.85}, ""},
 		{1, bucket.Load{Keys: 0.5}, "headroom again"},
 		{2, bucket.Load{Bytes: 0.8, OwnedBytes: 0.4}, ""},
-		{3, bucket.Load{Bytes: 0.8, OwnedBytes: 0.4}, `Raise --max-memory or add nodes" used=80% after_node_loss=120%`},
+		{3, bucket.Load{Bytes: 0.8, OwnedBytes: 0.4}, `used=80% after_node_loss=120% check=capacity remedy="Raise --max-memory or`},
 	} {
 		log.Reset()
 		s.load = step.load

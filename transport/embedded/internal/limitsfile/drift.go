@@ -2,14 +2,13 @@ package limitsfile
 
 import (
 	"log/slog"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/tokenring/tokenring/input"
 	"github.com/tokenring/tokenring/node/members"
+	"github.com/tokenring/tokenring/transport/internal/checkup"
 )
 
 // gracePeriod is how long the limits files of two nodes may differ without a warning. A new file needs time to reach
@@ -59,8 +58,7 @@ func (d *DriftDetector) Compare(v members.View, now time.Time) {
 	}
 	switch before := len(d.Drifted()); {
 	case len(ids) > before:
-		d.log.Warn("the limits files of nodes have differed for more than a minute, so the same check may get different limits on different nodes: "+
-			"give all nodes the same file", "differs_from", input.Cut(strings.Join(ids, ","), 200))
+		checkup.OfDrift("this node", ids).Log(d.log)
 	case len(ids) == 0 && before > 0:
 		d.log.Info("all nodes have the same limits file again")
 	}

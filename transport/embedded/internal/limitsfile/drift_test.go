@@ -26,7 +26,7 @@ func TestFilesThatDifferForAMinute(t *testing.T) {
 	}{
 		{0, 2, 8, members.Active, "", 0},
 		{59, 2, 8, members.Active, "", 0},
-		{60, 2, 8, members.Active, "differs_from=b", 1},
+		{60, 2, 8, members.Active, "that of b ", 1},
 		{62, 2, 9, members.Active, "", 1},
 		{64, 2, 7, members.Active, "the same limits file again", 0},
 		{66, 2, 8, members.Active, "", 0},

@@ -8,11 +8,13 @@ package rediskeys
 import (
 	"context"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/tokenring/tokenring/redisstore"
+	"github.com/tokenring/tokenring/transport/internal/checkup"
 )
 
 // Servers reports the state of the Redis servers. [redisstore.Store] implements it and documents the methods.
@@ -27,6 +29,7 @@ type Monitor struct {
 	servers Servers
 	log     *slog.Logger
 	evicted prometheus.Gauge
+	ahead   atomic.Int64    // see ClockAhead
 	warned  map[string]bool // the addresses of the servers whose eviction policy has been logged; only Run uses it
 }
 
@@ -69,16 +72,23 @@ func (m *Monitor) poll(ctx context.Context) {
 	defer cancel()
 	all, err := m.servers.Memories(ctx)
 	var total uint64
+	var behind time.Duration
 	for _, memory := range all {
+		if memory.ClockAhead.Abs() > behind.Abs() {
+			behind = memory.ClockAhead
+		}
 		total += memory.Evicted
 		if memory.Drops() && !m.warned[memory.Server] {
 			m.warned[memory.Server] = true
-			m.log.Warn("this Redis evicts keys when its memory is full, and an evicted bucket loses its usage: "+
-				"set its maxmemory-policy to noeviction, and watch its memory",
+			checkup.OfEvictingRedis("This Redis").Log(m.log,
 				"redis", memory.Server, "maxmemory-policy", memory.Policy, "evicted_keys", memory.Evicted)
 		}
 	}
+	m.ahead.Store(int64(-behind))
 	if err == nil {
 		m.evicted.Set(float64(total))
 	}
 }
+
+// ClockAhead returns how far this machine's clock was ahead of the Redis server that differed most, at the last poll.
+func (m *Monitor) ClockAhead() time.Duration { return time.Duration(m.ahead.Load()) }

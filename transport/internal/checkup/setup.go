@@ -1,0 +1,152 @@
+package checkup
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/tokenring/tokenring/transport/internal/survey"
+)
+
+// A Setup says how a node is set up. Nodes send it to each other as JSON, so later releases may add fields.
+type Setup struct {
+	OpenToStrangers bool `json:"open_to_strangers,omitempty"` // other hosts reach its gossip or peer port, and need no keys to join
+	AcceptPlain     bool `json:"accept_plain,omitempty"`
+
+	ClientTLS  bool     `json:"client_tls,omitempty"`  // it has a certificate for clients
+	PlainPorts []string `json:"plain_ports,omitempty"` // flags of the client ports that other hosts reach without TLS
+
+	NamelessCert  bool `json:"nameless_cert,omitempty"`   // its certificate for clients has no DNS name and no IP address
+	NonServerCert bool `json:"non_server_cert,omitempty"` // the extended key usage of that excludes servers
+
+	Tokens uint32 `json:"tokens,omitempty"` // the digest of its tokens; 0 without any
+
+	AnyProxy bool `json:"any_proxy,omitempty"` // every address is a trusted proxy
+
+	Data  bool `json:"data,omitempty"`  // it has --data
+	Seeds int  `json:"seeds,omitempty"` // different addresses in --join
+
+	ProtectUsage *bool `json:"protect_usage,omitempty"` // nil from a release that lacks the setting
+	Bills        bool  `json:"bills,omitempty"`         // it has a billed quota
+
+	Warnings []string `json:"warnings,omitempty"` // about its flags and files, as it has logged them
+
+	RedisError  string `json:"redis_error,omitempty"`  // why Redis has not responded just now
+	RedisEvicts bool   `json:"redis_evicts,omitempty"` // a Redis server evicts keys when it is full
+}
+
+// Setups are those of several nodes.
+type Setups []survey.Replied[Setup]
+
+// OfSetups finds where nodes deviate from the checklist for production.
+func OfSetups(all Setups, redis bool) (found Findings) {
+	found.onSecurity(all)
+	found.onCredentials(all)
+	found.onData(all, redis)
+	if redis {
+		found.onRedis(all)
+	}
+	for _, s := range all {
+		for _, warning := range s.Reply.Warnings {
+			found.add(Files, Doubt, "Correct it, unless it is intended.", "%s: %s.", s.Node, warning)
+		}
+	}
+	return found
+}
+
+// Where lists the nodes whose setup meets a condition.
+func (all Setups) Where(condition func(Setup) bool) string {
+	var ids []string
+	for _, s := range all {
+		if condition(s.Reply) {
+			ids = append(ids, s.Node)
+		}
+	}
+	slices.Sort(ids)
+	return strings.Join(ids, ", ")
+}
+
+func (found *Findings) onSecurity(all Setups) {
+	const onPrivateNetwork = "If these ports are on a private network, name this check in --ignore of tokenring doctor."
+	if nodes := all.Where(func(s Setup) bool { return s.OpenToStrangers }); nodes != "" {
+		found.add(PeerSecurity, Fault, "Create gossip keys and certificates with tokenring init. "+onPrivateNetwork,
+			"Any host that reaches the gossip and peer ports of %s can join the cluster.", nodes)
+	}
+	if nodes := all.Where(func(s Setup) bool { return s.AcceptPlain }); nodes != "" {
+		found.add(PeerSecurity, Fault, "Restart them without --accept-plain once all nodes have keys and certificates.",
+			"--accept-plain is set on %s, so nodes without keys can join the cluster.", nodes)
+	}
+	const addTLS = "Create certificates with tokenring init, and set --tls-cert and --tls-key. Switch callers to TLS at the same time."
+	var ports []string
+	for _, s := range all {
+		ports = append(ports, s.Reply.PlainPorts...)
+	}
+	slices.Sort(ports)
+	with := all.Where(func(s Setup) bool { return s.ClientTLS })
+	without := all.Where(func(s Setup) bool { return !s.ClientTLS })
+	switch {
+	case with != "" && without != "":
+		found.add(ClientTLS, Fault, addTLS, "Client ports have TLS on %s, but not on %s, "+
+			"so a caller with one TLS setting fails on some nodes.", with, without)
+	case len(ports) > 0:
+		level := Default
+		if slices.Contains(ports, "--admin") { // not a default, and it exposes the tokens of operators
+			level = Fault
+		}
+		found.add(ClientTLS, level, addTLS+" "+onPrivateNetwork, "Keys and tokens reach %s in plain text (%s).",
+			all.Where(func(s Setup) bool { return len(s.PlainPorts) > 0 }), strings.Join(slices.Compact(ports), ", "))
+	}
+	if nodes := all.Where(func(s Setup) bool { return s.AnyProxy }); nodes != "" {
+		found.add(Callers, Fault, "List only the addresses of your proxies in --trusted-proxies.",
+			"Every address is a trusted proxy on %s, so a client can claim another address and evade its limit.", nodes)
+	}
+}
+
+// onCredentials warns of certificates and tokens that a node has loaded without an error, but that make callers fail.
+func (found *Findings) onCredentials(all Setups) {
+	const reissue = "Issue a new one with tokenring init --renew or your own CA."
+	if nodes := all.Where(func(s Setup) bool { return s.NamelessCert }); nodes != "" {
+		found.add(Certificates, Fault, reissue+" It needs a subjectAltName for each name or address that callers use.",
+			"The certificate in --tls-cert on %s names no host, so most callers reject it.", nodes)
+	}
+	if nodes := all.Where(func(s Setup) bool { return s.NonServerCert }); nodes != "" {
+		found.add(Certificates, Fault, reissue+" Its extended key usage must include serverAuth.",
+			"The certificate in --tls-cert on %s is not for servers, so callers reject it.", nodes)
+	}
+	if len(all) == 0 {
+		return
+	}
+	first := all[0].Reply.Tokens
+	if others := all.Where(func(s Setup) bool { return s.Tokens != first }); others != "" {
+		found.add(Files, Fault, "Give all nodes the same --tokens file.",
+			"The tokens of %s differ from those of %s, so only some nodes refuse a caller or a revoked token.",
+			others, all.Where(func(s Setup) bool { return s.Tokens == first }))
+	}
+}
+
+func (found *Findings) onData(all Setups, redis bool) {
+	const do = "Start every node with --data on a persistent disk."
+	switch nodes := all.Where(func(s Setup) bool { return !s.Data }); {
+	case nodes == "":
+	case redis:
+		found.add(Data, Hint, "If you use them: "+do,
+			"There is no --data on %s. Redis keeps the usage, but a full cluster restart erases bans, grants and limits that commands have set.", nodes)
+	default:
+		found.add(Data, Default, do,
+			"There is no --data on %s, so a full cluster restart can erase usage, bans, grants and limits that commands have set.", nodes)
+	}
+}
+
+func (found *Findings) onRedis(all Setups) {
+	isFailing := func(s Setup) bool { return s.RedisError != "" }
+	if at := slices.IndexFunc(all, func(s survey.Replied[Setup]) bool { return isFailing(s.Reply) }); at >= 0 {
+		found.add(Redis, Fault, "Check Redis, --redis-url, and the network between Redis and the nodes.",
+			"Calls to Redis fail on %s: %s.", all.Where(isFailing), all[at].Reply.RedisError)
+	}
+	if nodes := all.Where(func(s Setup) bool { return s.RedisEvicts }); nodes != "" {
+		*found = append(*found, OfEvictingRedis("The Redis of "+nodes)...)
+	}
+	if len(all) == 1 && all[0].Reply.Seeds == 0 {
+		found.add(Size, Doubt, "Set --join, unless this is the only node.",
+			"Redis has only the usage, so nodes that share it without --join do not share bans, grants, edits of limits or events.")
+	}
+}

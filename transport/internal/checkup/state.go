@@ -1,0 +1,86 @@
+package checkup
+
+import (
+	"strings"
+	"time"
+
+	"github.com/tokenring/tokenring/input"
+	"github.com/tokenring/tokenring/node/report"
+)
+
+const (
+	clockTolerance = 10 * time.Second // as between nodes, and in the alert TokenringClockWrong
+	// operatorTolerance also leaves time for a request to arrive.
+	operatorTolerance = 30 * time.Second
+	synchronize       = "Synchronize the clocks of both sides, for example with NTP: either can be the wrong one."
+)
+
+// OfClock judges the clock of a node, which is ahead of the time that quotas use.
+func OfClock(node string, ahead time.Duration, redis bool) (found Findings) {
+	reference := "the cluster's time"
+	if redis {
+		reference = "the clock of Redis"
+	}
+	if ahead.Abs() > clockTolerance {
+		found.add(Clock, Fault, synchronize, "The clock of %s is %s %s, which quotas use.", node, describeOffset(ahead), reference)
+	}
+	return found
+}
+
+// OfOperatorClock judges the clock of a node, which is ahead of that of tokenring doctor. Only this reveals the wrong clock
+// of a single node. If the node is also compared with others or with Redis, OfClock has the better evidence.
+func OfOperatorClock(node string, ahead time.Duration, compared bool) (found Findings) {
+	level := Fault
+	if compared {
+		level = Hint
+	}
+	if ahead.Abs() > operatorTolerance {
+		found.add(Clock, level, synchronize, "The clock of %s is %s the machine that runs this command.", node, describeOffset(ahead))
+	}
+	return found
+}
+
+func describeOffset(ahead time.Duration) string {
+	if ahead < 0 {
+		return ahead.Abs().Round(time.Second).String() + " behind"
+	}
+	return ahead.Round(time.Second).String() + " ahead of"
+}
+
+// OfEvictingRedis describes a Redis with an eviction policy. The subject begins the sentence.
+func OfEvictingRedis(subject string) (found Findings) {
+	found.add(Redis, Fault, "Set maxmemory-policy to noeviction, and watch its memory.",
+		"%s evicts keys when it is full, and an evicted bucket loses its usage.", subject)
+	return found
+}
+
+// OfDrift describes a node whose limits file differs from that of others.
+func OfDrift(node string, others []string) (found Findings) {
+	if len(others) > 0 {
+		found.add(Files, Fault, "Give all nodes the same limits file, and look in their logs for one that was refused.",
+			"The limits file of %s has differed from that of %s for more than a minute, so the same check may get different limits on different nodes.",
+			node, input.Cut(strings.Join(others, ", "), 200))
+	}
+	return found
+}
+
+// OfHeadroom judges how full the stores of nodes are, and would be after a failover. flag names the bound to raise.
+func OfHeadroom(nodes string, load, failoverLoad float64, flag string) (found Findings) {
+	switch raise := "Raise " + flag + " or add nodes."; {
+	case !report.LacksHeadroom(load, failoverLoad):
+	case failoverLoad > 0:
+		found.add(Capacity, Fault, raise, "No headroom: the cluster could not lose a node without evicting usage. "+
+			"Up to %.0f%% of the capacity is used on %s, and a failover would need %.0f%%.", 100*load, nodes, 100*failoverLoad)
+	default:
+		found.add(Capacity, Fault, raise, "No headroom: %.0f%% of the capacity is used on %s. At 100%%, new keys evict usage.", 100*load, nodes)
+	}
+	return found
+}
+
+// OfEvictedReplicas judges the number of replicas on nodes that have lost buckets.
+func OfEvictedReplicas(nodes string, replicas int) (found Findings) {
+	if replicas > 0 {
+		found.add(Capacity, Fault, "Raise --max-memory, or add nodes.", "%d replicas on %s have lost buckets to eviction, so a failover would lose usage.", replicas, nodes)
+	}
+	return found
+}

@@ -1,0 +1,169 @@
+// Package refused notices services whose checks are refused. Most of them fail open, so the node has to say it.
+//
+// A service differs from a scanner in that it repeats itself: it sends checks from one address with one credential.
+package refused
+
+import (
+	"cmp"
+	"hash/maphash"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/tokenring/tokenring/input"
+	"github.com/tokenring/tokenring/node/report"
+	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/internal/checkup"
+)
+
+const (
+	quietAfter  = time.Minute     // for how long a caller is reported, and how long the log waits between two lines of a kind
+	forgetAfter = 5 * time.Minute // the pause that ends a run of refusals
+
+	maxSources     = 1024
+	maxCredentials = 32 // of one source, so that guesses displace nothing of another source
+	evictionSample = 8
+)
+
+// A Monitor has the refused callers of a node. It is safe for concurrent use.
+type Monitor struct {
+	// Defined reports whether a limit exists. Set it before the first use.
+	Defined func(limit string) bool
+
+	log   *slog.Logger
+	total prometheus.Counter
+	seed  maphash.Seed
+
+	mu      sync.Mutex // guards what follows
+	sources map[source]*history
+	// The two kinds of line are limited separately, so that strays cannot keep a service out of the log.
+	loggedStray, loggedService time.Time
+}
+
+type source struct {
+	network     netip.Prefix
+	api, reason string
+}
+
+type history struct {
+	runs map[uint64]run // by the hash of the credential
+	best run            // the latest run of a service, or else the longest
+	from netip.Addr     // of best
+}
+
+// A run counts refusals up to checkup.Repeats.
+type run struct {
+	count int
+	last  time.Time
+}
+
+func (r run) length() int {
+	if time.Since(r.last) >= forgetAfter {
+		return 0
+	}
+	return r.count
+}
+
+func (h *history) length() int { return h.best.length() }
+
+// New returns a monitor, and registers its metric.
+func New(metrics prometheus.Registerer, log *slog.Logger) *Monitor {
+	total := prometheus.NewCounter(prometheus.CounterOpts{
+		Name: "tokenring_repeated_refusals_total",
+		Help: "Refused calls of callers that keep sending checks without the permission, from the tenth call on.",
+	})
+	metrics.MustRegister(total)
+	return &Monitor{Defined: func(string) bool { return true }, log: log, total: total, seed: maphash.MakeSeed(), sources: map[source]*history{}}
+}
+
+// A Call is a refused request with checks.
+type Call struct {
+	From       netip.Addr
+	API        string
+	Reason     string // a constant of package checkup
+	Credential string // neither stored nor shown
+	Err        error  // what the caller was told, for the log
+}
+
+// Add records a call.
+func (m *Monitor) Add(c Call) {
+	c.From = c.From.Unmap().WithZone("")
+	switch isService, logs := m.count(c); {
+	case logs && isService:
+		checkup.OfRefused("this node", m.Recent()).Log(m.log)
+	case logs:
+		m.log.Warn("refused a caller, which may be failing open", "caller", c.From, "api", c.API,
+			"error", input.Cut(c.Err.Error(), 200), "remedy", checkup.Remedy(c.Reason))
+	}
+}
+
+func (m *Monitor) count(c Call) (isService, logs bool) {
+	key, credential := source{identity.Network(c.From), c.API, c.Reason}, maphash.String(m.seed, c.Credential)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	h := m.sources[key]
+	if h == nil {
+		makeRoom(m.sources, maxSources)
+		h = &history{runs: map[uint64]run{}}
+		m.sources[key] = h
+	}
+	r, known := h.runs[credential]
+	if !known {
+		makeRoom(h.runs, maxCredentials)
+	}
+	r = run{min(r.length()+1, checkup.Repeats), time.Now()}
+	h.runs[credential] = r
+	if r.count >= h.length() {
+		h.best, h.from = r, c.From
+	}
+	isService = r.count == checkup.Repeats
+	logged := &m.loggedStray
+	if isService {
+		m.total.Inc()
+		logged = &m.loggedService
+	}
+	logs = time.Since(*logged) >= quietAfter
+	if logs {
+		*logged = r.last
+	}
+	return isService, logs
+}
+
+// makeRoom deletes the shortest of some random entries from a full map. So a caller that has come twice outlasts any number that
+// come once.
+func makeRoom[K comparable, V interface{ length() int }](all map[K]V, size int) {
+	if len(all) < size {
+		return
+	}
+	sample := make([]K, 0, evictionSample)
+	for key := range all {
+		sample = append(sample, key)
+		if len(sample) == evictionSample {
+			break
+		}
+	}
+	delete(all, slices.MinFunc(sample, func(a, b K) int { return all[a].length() - all[b].length() }))
+}
+
+// Recent returns the services that were refused within the last minute, up to one more than a finding names. It is never nil.
+func (m *Monitor) Recent() []report.RefusedCaller {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	all := []report.RefusedCaller{}
+	for key, h := range m.sources {
+		if h.best.count < checkup.Repeats || time.Since(h.best.last) >= quietAfter {
+			continue
+		}
+		from := "a Unix socket"
+		if h.from.IsValid() {
+			from = h.from.String()
+		}
+		all = append(all, report.RefusedCaller{From: from, API: key.api, Reason: key.reason})
+	}
+	slices.SortFunc(all, func(a, b report.RefusedCaller) int { return cmp.Compare(a.From+a.API+a.Reason, b.From+b.API+b.Reason) })
+	return all[:min(len(all), checkup.MaxCallers+1)]
+}
