@@ -1,6 +1,9 @@
 package probe
 
-import "slices"
+import (
+	"math"
+	"slices"
+)
 
 // evasions returns a finding for each kind of forgery that the site has been shown to believe.
 func (p *probe) evasions() (found []Finding) {
@@ -50,6 +53,14 @@ func (p *probe) winsTrials(f *forgery) bool {
 	}
 	round := forged[len(forged)-1].round
 	beside := p.responses.of(nil).inRounds(round, round)
+	// A bucket that is full again within a round is found new or used by chance. Plain requests then repeat their numbers.
+	isSteady := func(l Limit) bool {
+		s := p.series(l, beside)
+		return !math.IsInf(s.possibleRefill(), 1) || s.neededRefill() <= 1
+	}
+	if limits := beside.limits(); len(limits) > 0 && !slices.ContainsFunc(limits, isSteady) {
+		return false
+	}
 	return slices.ContainsFunc(p.usedTests(), func(foundUsed func(response) bool) bool {
 		return !forged.any(foundUsed) && beside.count(foundUsed) == trials
 	})

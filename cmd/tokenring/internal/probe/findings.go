@@ -68,7 +68,7 @@ var (
 		noCluster,
 		"The key differs between requests: it has a port or a new session, or is the address of one of several proxies. " +
 			"Run tokenring top LIMIT, then mend the key or the trusted proxies.",
-		"The check is a dry run, or costs nothing. Remove that option.", notCounted,
+		"The check is a dry run, or costs nothing. Remove that option.", notCounted, fromCache,
 		"This host has several outgoing addresses. Run the probe from another host.",
 	}}
 	believedAddress = &kind{"forged_address", Evadable, "A client can choose its address: a forged header (%s) got another bucket.", []string{

@@ -13,7 +13,7 @@ func (p *probe) judge() []Finding {
 		return unreachable.found(describeFailure(p.failure))
 	case p.redirected():
 		return redirect.found(all[0].status)
-	case all.any(response.isShadow) && !all.any(response.isDenied):
+	case p.onlyShadows():
 		return notEnforced.found()
 	case all.any(response.isDegraded):
 		return p.judgeUnchecked(all.where(response.isDegraded))
@@ -44,6 +44,12 @@ func (p *probe) redirected() bool {
 	first := p.responses[0]
 	isRedirect := first.status/100 == 3 && first.status != http.StatusNotModified && !first.denied
 	return isRedirect && (onlyReads(p.Method) || !first.hasLimits())
+}
+
+// onlyShadows reports whether a limit is in shadow mode, with no sign of an enforced one beside it.
+func (p *probe) onlyShadows() bool {
+	marked := p.responses.where(response.isShadow)
+	return len(marked) > 0 && !marked.any(response.hasTokens) && !p.responses.any(response.isDenied)
 }
 
 // showsLevels reports whether allowed requests get rate limit headers. Some gateways send them only with a denial.
@@ -134,9 +140,10 @@ func (p *probe) judgeLimit(s series) []Finding {
 	// Each of a few separate buckets also passes one request with its last token, but then denies.
 	ignoresDenials := passedEmpty.refutesOneBucket() && len(passedEmpty.responses) > trials && !p.responses.any(response.isDenied)
 	fewest, most := s.span()
-	last := s.part(s.inRounds(p.rounds, p.rounds))
-	_, mostAtEnd := last.span()
-	mayBeCopies := fewest == most && len(last.responses) > 0 && !last.any(response.isDenied) && last.responses[0].silentCache
+	_, mostAtEnd := s.part(s.inRounds(p.rounds, p.rounds)).span()
+	// A bucket that has emptied without counting down has had its headers replaced by stored ones.
+	hintsAtCache := func(r response) bool { return r.silentCache || s.level(r).left < fewest }
+	mayBeCopies := fewest == most && s.any(hintsAtCache)
 	switch {
 	case s.refutesOneBucket() && mayBeCopies:
 		return cache.found()

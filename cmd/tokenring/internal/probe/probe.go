@@ -28,6 +28,11 @@ const (
 
 	trials        = 5  // forged requests that test a suspicion, beside as many plain ones
 	maxConcurrent = 16 // requests in a round
+
+	// A small server drops connections beyond its listen backlog, and they arrive a second later, after a refill. So only this
+	// many requests begin together, and each further one waits for a response, or for acceptTime.
+	backlog    = 6
+	acceptTime = 50 * time.Millisecond
 )
 
 // Config describes the requests of a probe.
@@ -88,10 +93,11 @@ func (p *probe) gather(ctx context.Context) {
 	}
 }
 
-// exhaust sends ever larger rounds until a request is denied, if the user has asked for that. It spares a site that fails.
+// exhaust sends rounds until a request is denied, if the user has asked for that. It spares a site that fails.
 func (p *probe) exhaust(ctx context.Context) {
 	for p.lacksDenial() && p.canSend() && !p.responses.any(response.isServerError) {
-		p.send(ctx, plain(min(max(p.sent/2, 4), maxConcurrent)))
+		spare := (p.MaxRequests - p.sent) / 4 // the forged requests may have to follow
+		p.send(ctx, plain(max(min(p.sent/2, spare, maxConcurrent), 4)))
 	}
 }
 
@@ -111,8 +117,15 @@ func (p *probe) send(ctx context.Context, round []*forgery) {
 	round = round[:min(len(round), p.MaxRequests-p.sent)]
 	got, errs := make(responses, len(round)), make([]error, len(round))
 	var requests sync.WaitGroup
+	queued := make(chan struct{}, backlog)
 	for i, f := range round {
-		requests.Go(func() { got[i], errs[i] = p.request(ctx, f) })
+		queued <- struct{}{}
+		requests.Go(func() {
+			accepted := sync.OnceFunc(func() { <-queued })
+			defer accepted()
+			defer time.AfterFunc(acceptTime, accepted).Stop()
+			got[i], errs[i] = p.request(ctx, f)
+		})
 	}
 	requests.Wait()
 	p.elapsed = time.Since(p.began)

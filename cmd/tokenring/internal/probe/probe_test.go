@@ -45,6 +45,19 @@ func adding(policy string, left func(n int) int) edit {
 	}
 }
 
+// storing puts an old value of a header before that of an allowed request, or in its place.
+func storing(name, old string, keeps bool) edit {
+	return func(_ int, _ *http.Request, res *http.Response) {
+		switch h := res.Header; {
+		case keeps:
+			h.Set(name, old+", "+h.Get(name))
+			h.Add("X-RateLimit-Limit", h.Get("X-RateLimit-Limit"))
+		case res.StatusCode == http.StatusOK:
+			h.Set(name, old)
+		}
+	}
+}
+
 func TestFindings(t *testing.T) {
 	exhaust := Config{Exhaust: true, MaxRequests: 200}
 	const address, isDegraded = "X-Forwarded-For", "X-RateLimit-Degraded"
@@ -65,6 +78,14 @@ func TestFindings(t *testing.T) {
 		"other traffic":         {site: site{capacity: 1000, period: time.Hour, used: 300}, want: usedBucket},
 		"much other traffic":    {site: site{capacity: 100_000, period: time.Hour, others: 2 * time.Microsecond}, want: busy},
 		"slots too":             {site: site{edit: adding(`q=4;qu="concurrent-requests"`, func(int) int { return 3 })}, want: oneBucket},
+		"shadow limit too":      {site: site{capacity: 100, edit: storing("X-RateLimit-Shadow-Denied", "true", false)}, want: oneBucket},
+		"slow application":      {site: site{capacity: 20, period: 12 * time.Second, work: 300 * time.Millisecond}, want: oneBucket},
+		"login, partly used":    {site: site{kind: "window", capacity: 5, used: 2}, want: usedBucket},
+		"light other traffic":   {site: site{edit: adding("q=13;w=99", func(n int) int { return max(13-n-n/3, 0) })}, want: oneBucket},
+		"stored header too":     {site: site{edit: storing("RateLimit", `"api";r=9;t=6`, true)}, want: oneBucket},
+		"stored older header":   {site: site{headers: "older", edit: storing("X-RateLimit-Remaining", "9", true)}, want: oneBucket},
+		"exhaust, tight":        {site{capacity: 20, headers: "hidden"}, Config{Exhaust: true, MaxRequests: 30}, deniedAfter},
+		"exhaust, backlog":      {site{capacity: 30, period: time.Second, headers: "hidden", backlog: 6}, exhaust, deniedAfter},
 		"CDN refuses":           {site: site{refuses: longer("CF-Connecting-IP", 0)}, want: oneBucket},
 		"exhaust":               {site{capacity: 100}, exhaust, oneBucket},
 		"exhaust, 403":          {site{denial: 403}, exhaust, oneBucket},
@@ -103,6 +124,7 @@ func TestFindings(t *testing.T) {
 		"fast refill":      {site: site{period: time.Nanosecond}, want: refills},
 		"large limit":      {site{capacity: 1000}, exhaust, notExhausted},
 		"silent cache":     {site{cached: true}, exhaust, cache},
+		"stored header":    {site: site{edit: storing("RateLimit", `"api";r=9;t=6`, false)}, want: cache},
 		"cache, hidden":    {site{edit: replacing(every(1), 200, "X-Cache", "HIT")}, exhaust, cache},
 		"redirect":         {site{edit: replacing(every(1), 301)}, exhaust, redirect},
 		"wrong path":       {site{edit: replacing(every(1), 404)}, exhaust, errorStatus},
@@ -123,6 +145,15 @@ func TestFindings(t *testing.T) {
 	}
 }
 
+func TestNamesRepeatNoCredential(t *testing.T) {
+	c := Config{URL: &url.URL{User: url.UserPassword("u", "s3cretx")}, Header: http.Header{"Key": {"api-0123456789"}}}
+	for name, want := range map[string]string{"api": "api", "api-012345": "", "dTpzM2NyZXR4": ""} {
+		if got := c.safeName(name); got != want {
+			t.Errorf("%q is shown as %q, want %q", name, got, want)
+		}
+	}
+}
+
 func pick[T any](random *rand.Rand, among ...T) T { return among[random.IntN(len(among))] }
 
 func TestNoVerdictIsWrong(t *testing.T) {
@@ -139,6 +170,7 @@ func TestNoVerdictIsWrong(t *testing.T) {
 			others:   pick(random, 0, 0, 2*ms, 50*ms),
 			latency:  pick(random, ms, 30*ms, 500*ms),
 			jitter:   pick(random, ms, 10*ms, 100*ms),
+			work:     pick(random, 0, 0, 0, 200*ms),
 			headers:  pick(random, "", "", "older", "hidden"),
 		}
 		s.used = pick(random, 0, 0, s.capacity/2, s.capacity)
@@ -179,7 +211,7 @@ func TestNoVerdictIsWrong(t *testing.T) {
 			t.Errorf("mistake %q: %s, %s, after %d requests: %+v", mistake, r.Verdict, r.Findings[0].Code, r.Requests, s)
 		}
 	}
-	t.Logf("%d of %d sites got a verdict", decided, sites)
+	t.Logf("%d of %d sites got a verdict, and %d of %d were disguised", decided, sites, disguised, disguisable)
 	if disguised > disguisable/20 {
 		t.Errorf("%d of %d sites with separate buckets and other traffic passed as limited", disguised, disguisable)
 	}

@@ -90,12 +90,15 @@ var (
 // safeName returns a name from a response, or "" if it is no name of a limit, or repeats what may be a credential.
 func (c *Config) safeName(name string) string {
 	private := []string{c.URL.User.String()}
-	for _, values := range []http.Header{c.Header, c.Forge, http.Header(c.URL.Query())} {
+	for _, values := range []http.Header{c.givenHeader(), c.Forge, http.Header(c.URL.Query())} {
 		for _, v := range values {
 			private = append(private, v...)
 		}
 	}
-	repeats := func(secret string) bool { return strings.Contains(name, secret) }
+	const telling = 8 // bytes; a shorter name, such as "api", is part of many a key by chance
+	repeats := func(secret string) bool {
+		return strings.Contains(name, secret) || len(name) >= telling && strings.Contains(secret, name)
+	}
 	if !limitName.MatchString(name) || slices.ContainsFunc(word.FindAllString(strings.Join(private, " "), -1), repeats) {
 		return ""
 	}

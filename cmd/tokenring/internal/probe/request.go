@@ -25,11 +25,7 @@ func (c *Config) request(ctx context.Context, f *forgery) (response, error) {
 	defer cancel()
 	req := &http.Request{Method: c.Method, URL: c.URL, Host: c.Header.Get("Host")}
 	req.Header = http.Header{"User-Agent": {"tokenring-probe"}, "Accept": {"*/*"}, "Cache-Control": {"no-cache"}}
-	if user := c.URL.User; user != nil {
-		password, _ := user.Password()
-		req.SetBasicAuth(user.Username(), password)
-	}
-	maps.Copy(req.Header, c.Header)
+	maps.Copy(req.Header, c.givenHeader())
 	if f != nil {
 		maps.Copy(req.Header, f.header())
 	}
@@ -38,11 +34,24 @@ func (c *Config) request(ctx context.Context, f *forgery) (response, error) {
 		return response{}, err
 	}
 	defer res.Body.Close()
+	r := parseResponse(c.Method, res.StatusCode, res.Header)
+	r.arrived = time.Now()
 	if res.StatusCode != http.StatusSwitchingProtocols { // that body ignores the context
 		defer time.AfterFunc(maxBodyTime, cancel).Stop()
 		_, _ = io.CopyN(io.Discard, res.Body, maxBody) // only the headers matter
 	}
-	return parseResponse(c.Method, res.StatusCode, res.Header), nil
+	return r, nil
+}
+
+// givenHeader returns the user's headers, with the credentials of the URL.
+func (c *Config) givenHeader() http.Header {
+	req := http.Request{Header: http.Header{}}
+	if user := c.URL.User; user != nil {
+		password, _ := user.Password()
+		req.SetBasicAuth(user.Username(), password)
+	}
+	maps.Copy(req.Header, c.Header)
+	return req.Header
 }
 
 // describeFailure says why a request got no response. The text of the error is not used, since it can quote the site, which

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // maxLimits is the most limits that are read from one response.
@@ -30,6 +31,7 @@ type level struct {
 type response struct {
 	round   int
 	forgery *forgery // nil for a plain request
+	arrived time.Time
 	status  int
 	levels  []level
 
@@ -52,12 +54,19 @@ func (r response) isCached() bool      { return r.cached }
 func (r response) isError() bool       { return r.status >= 400 && !r.denied }
 func (r response) isServerError() bool { return r.status >= 500 && !r.denied }
 
-func (r response) levelOf(l Limit) (level, bool) {
-	i := slices.IndexFunc(r.levels, func(v level) bool { return v.Limit == l })
-	if i < 0 {
-		return level{}, false
+// hasTokens reports whether r shows limits, and none of them is empty.
+func (r response) hasTokens() bool {
+	return r.hasLimits() && !slices.ContainsFunc(r.levels, func(v level) bool { return v.left == 0 })
+}
+
+// levelOf returns the lowest level of a limit. An application's cache, or a check in two places, adds an older one.
+func (r response) levelOf(l Limit) (lowest level, found bool) {
+	for _, v := range r.levels {
+		if v.Limit == l && (!found || v.left < lowest.left) {
+			lowest, found = v, true
+		}
 	}
-	return r.levels[i], true
+	return lowest, found
 }
 
 // deniedAfter reports whether r is a denial. A site may choose another status than 429: ingress-nginx sends a bare 403.
@@ -69,8 +78,7 @@ func (r response) deniedAfter(earlier responses) bool {
 	case r.status < 300:
 		return false
 	case r.hasLimits():
-		empty := slices.ContainsFunc(r.levels, func(v level) bool { return v.left == 0 })
-		return r.retryAfter || changed && empty
+		return r.retryAfter || changed && !r.hasTokens()
 	}
 	// A firewall may also send 403, for a forged header.
 	return r.status == http.StatusForbidden && changed && (r.isPlain() || earlier.any(response.isDenied))
@@ -136,7 +144,7 @@ func parseResponse(method string, status int, h http.Header) response {
 func isCacheHit(value string) bool { return cacheHit.MatchString(value) }
 func onlyReads(method string) bool { return method == http.MethodGet || method == http.MethodHead }
 
-// parseLevels reads RateLimit and RateLimit-Policy, or else the older headers, which describe one limit.
+// parseLevels reads RateLimit and RateLimit-Policy, or else the older headers.
 func parseLevels(h http.Header) (levels []level) {
 	policies := parseList(h, "RateLimit-Policy")
 	for _, state := range parseList(h, "RateLimit") {
@@ -155,31 +163,42 @@ func parseLevels(h http.Header) (levels []level) {
 	}
 	for _, prefix := range []string{"X-RateLimit-", "RateLimit-"} {
 		if levels == nil {
-			levels = parseOlderLevel(h, prefix)
+			levels = parseOlderLevels(h, prefix)
 		}
 	}
 	return levels
 }
 
-// parseOlderLevel reads the headers that end in Limit, Remaining and Reset. Envoy lists windows in the first: "10, 10;w=60".
-func parseOlderLevel(h http.Header, prefix string) []level {
-	policies := parseList(h, prefix+"Limit")
-	left, ok := number(h.Get(prefix + "Remaining"))
-	if !ok || len(policies) == 0 {
-		return nil
-	}
-	v := level{left: left}
-	v.Capacity, _ = number(policies[0].value)
-	for _, p := range policies {
-		if p.value == policies[0].value && v.Window == 0 {
-			v.Window, _ = number(p.params["w"])
+// parseOlderLevels reads each set of the headers that end in Limit, Remaining and Reset. Envoy lists windows in the first:
+// "10, 10;w=60".
+func parseOlderLevels(h http.Header, prefix string) (levels []level) {
+	policies, resets := parseList(h, prefix+"Limit"), parseList(h, prefix+"Reset")
+	for i, remaining := range parseList(h, prefix+"Remaining") {
+		left, ok := number(remaining.value)
+		if !ok {
+			continue
 		}
+		v, capacity := level{left: left}, valueAt(policies, i)
+		v.Capacity, _ = number(capacity)
+		for _, p := range policies {
+			if p.value == capacity && v.Window == 0 {
+				v.Window, _ = number(p.params["w"])
+			}
+		}
+		const timestamps = 1e9 // some limiters send the Unix time
+		if reset, _ := number(valueAt(resets, i)); reset < timestamps {
+			v.moreAfter = reset
+		}
+		levels = append(levels, v)
 	}
-	const timestamps = 1e9 // some limiters send the Unix time
-	if reset, _ := number(h.Get(prefix + "Reset")); reset < timestamps {
-		v.moreAfter = reset
+	return levels
+}
+
+func valueAt(list []item, i int) string {
+	if i >= len(list) {
+		return ""
 	}
-	return []level{v}
+	return list[i].value
 }
 
 // An item is a member of a list in a header, such as "api";q=20;w=12.

@@ -112,19 +112,59 @@ func (s series) provesOneBucket() bool {
 	switch {
 	case s.isExhausted() || float64(needed) > s.possibleRefill():
 		return false
-	case s.countsDown(0):
+	case s.countsDown(0), allowed >= enough && s.followsRate():
 		return true
 	case allowed >= enough && len(s.responses) > enough && needed+s.gaps() <= s.tolerance():
 		return true
-	case allowed >= 2*enough && needed == 0 && s.gaps() <= enough:
+	case len(s.responses) >= 2*enough && needed == 0 && s.gaps() <= int64(min(allowed/2, enough)):
 		return true
 	}
 	// The bucket changes between rounds, but perhaps not within the first ones, or within a large one.
 	proved := s.part(s.inRounds(1, firstRounds)).countsDown(enough)
 	for round := firstRounds + 1; round <= s.responses[len(s.responses)-1].round; round++ {
-		proved = proved || s.part(s.inRounds(round, round)).countsDown(enough)
+		part := s.part(s.inRounds(round, round))
+		proved = proved || part.countsDown(enough) && part.fallsBy(s.highestCost())
 	}
 	return proved
+}
+
+// highestCost returns an upper bound on the cost of a request. At twice the cost, two buckets fall as fast as one.
+func (s series) highestCost() int64 {
+	_, most := s.span()
+	return s.limit.Capacity - most
+}
+
+// fallsBy reports whether the tokens fell by at least so many for each allowed request.
+func (s series) fallsBy(cost int64) bool {
+	fewest, most := s.span()
+	return most-fewest >= cost*int64(s.count(response.isAllowed)-1)
+}
+
+// followsRate reports whether the tokens fell far, and to within one as in a single bucket that refills at the stated rate.
+// Responses can overtake each other, so the numbers of a round are compared in sorted order.
+func (s series) followsRate() bool {
+	first, last := s.responses[0], s.responses[len(s.responses)-1]
+	if fewest, most := s.span(); s.highestCost() != 1 || s.limit.Window == 0 || most-fewest <= trials {
+		return false
+	}
+	capacity := float64(s.limit.Capacity)
+	rate := capacity / float64(s.limit.Window)
+	tokens, at := float64(s.level(first).left), first.arrived
+	for round := first.round + 1; round <= last.round; round++ {
+		allowed := s.inRounds(round, round).where(response.isAllowed)
+		slices.SortFunc(allowed, func(a, b response) int { return a.arrived.Compare(b.arrived) })
+		var got, want []float64
+		for _, r := range allowed {
+			tokens, at = min(tokens+rate*r.arrived.Sub(at).Seconds(), capacity)-1, r.arrived
+			got, want = append(got, float64(s.level(r).left)), append(want, math.Floor(tokens))
+		}
+		slices.Sort(got)
+		slices.Sort(want)
+		if !slices.EqualFunc(got, want, func(a, b float64) bool { return math.Abs(a-b) <= 1 }) {
+			return false
+		}
+	}
+	return true
 }
 
 // countsDown reports whether at least so many requests were allowed, and nothing else changed the bucket.
@@ -153,8 +193,9 @@ func (s series) gaps() int64 {
 
 // isExhausted reports whether too few requests passed to tell one bucket from several empty ones.
 func (s series) isExhausted() bool {
-	allowed := int64(s.count(response.isAllowed))
-	return allowed == 0 || allowed < trials && !s.beganFull()
+	const enough = 3
+	allowed := s.count(response.isAllowed)
+	return allowed == 0 || allowed < enough && !s.beganFull()
 }
 
 // beganFull reports whether the first request found the bucket full, if it cost as much as the second one.

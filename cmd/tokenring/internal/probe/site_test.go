@@ -21,8 +21,10 @@ type site struct {
 	used            int           // requests before the probe
 	others          time.Duration // mean pause in other traffic on the same key
 	latency, jitter time.Duration
-	headers         string // envoy, older, hidden, or denials for only on those
-	denial          int    // status
+	work            time.Duration // for each request, of an application that handles one at a time
+	backlog         int           // requests that can be under way; a further one arrives a second later
+	headers         string        // envoy, older, hidden, or denials for only on those
+	denial          int           // status
 
 	nodes      int    // that count separately, in rotation
 	believes   string // header that is the key
@@ -46,6 +48,8 @@ type runningSite struct {
 	random    *rand.Rand
 	buckets   map[string]*modelBucket
 	nextOther time.Time
+	idleAt    time.Time
+	underWay  int
 	requests  int
 	seed      uint64
 	delayed   map[int]uint64 // requests so far, by their kind
@@ -108,18 +112,24 @@ func (s *runningSite) delay(req *http.Request) time.Duration {
 	defer s.mu.Unlock()
 	kind := len(req.Header)<<8 + len(req.Header.Get("X-Plan"))
 	s.delayed[kind]++
-	return time.Duration(rand.New(rand.NewPCG(s.seed+uint64(kind), s.delayed[kind])).Int64N(int64(s.jitter)))
+	queued := max(time.Until(s.idleAt), 0)
+	s.idleAt = time.Now().Add(queued + s.work)
+	if s.underWay++; s.backlog > 0 && s.underWay > s.backlog {
+		queued += time.Second
+	}
+	return queued + time.Duration(rand.New(rand.NewPCG(s.seed+uint64(kind), s.delayed[kind])).Int64N(int64(s.jitter)))
 }
 
 func (s *runningSite) RoundTrip(req *http.Request) (*http.Response, error) {
 	time.Sleep(s.delay(req))
-	defer time.Sleep(s.latency)
+	defer time.Sleep(s.latency + s.work)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for s.others > 0 && s.nextOther.Before(time.Now()) {
 		s.take(fmt.Sprint(s.random.IntN(s.nodes)), s.capacity, s.nextOther)
 		s.nextOther = s.nextOther.Add(time.Duration(s.random.ExpFloat64() * float64(s.others)))
 	}
+	s.underWay--
 	s.requests++
 	if s.cached && s.first != nil {
 		return s.first, nil
