@@ -135,7 +135,7 @@ func probeSetups(t *testing.T) ([]setup, []*harness.Node) {
 		{name: "another server name", nodes: misnamed, ca: unnamed.ca, token: callersToken, want: failsOpen},
 		{name: "no TLS", nodes: secure, token: callersToken, want: failsOpen},
 		{name: "nodes down", nodes: down, want: failsOpen},
-		{name: "nodes down and closed", nodes: down, edit: "fails closed", want: "unknown", exhausting: "unknown"},
+		{name: "nodes down and closed", nodes: down, edit: "fails closed", want: "unknown degraded", exhausting: "unknown degraded"},
 		{name: "route outside", edit: "skips the route", want: noHeaders, exhausting: neverDenied},
 		{name: "no cluster", nodes: apart, want: "not_limited separate_buckets", exhausting: "not_limited separate_buckets"},
 		{name: "one node apart", nodes: []string{apart[0], apart[0], apart[1]}, want: "not_limited separate_buckets"},

@@ -44,15 +44,23 @@ func (p *probe) suspect() *forgery {
 	return nil
 }
 
+// trialsOf returns the round that has tested a suspicion of f, or nil.
+func (p *probe) trialsOf(f *forgery) responses {
+	forged := p.responses.of(f)
+	if len(forged) <= trials {
+		return nil
+	}
+	round := forged[len(forged)-1].round
+	return p.responses.inRounds(round, round)
+}
+
 // winsTrials reports whether all forged requests found a new bucket or none, and all plain ones in their round a used one. Since
 // their order is random, this needs no bound on the refill.
 func (p *probe) winsTrials(f *forgery) bool {
-	forged := p.responses.of(f)
-	if len(forged) <= trials || forged.any(p.isRefused) || !forged.any(response.isAllowed) {
+	forged, beside := p.responses.of(f), p.trialsOf(f).of(nil)
+	if len(beside) == 0 || forged.any(p.isRefused) || !forged.any(response.isAllowed) {
 		return false
 	}
-	round := forged[len(forged)-1].round
-	beside := p.responses.of(nil).inRounds(round, round)
 	// A bucket that is full again within a round is found new or used by chance. Plain requests then repeat their numbers.
 	isSteady := func(l Limit) bool {
 		s := p.series(l, beside)
@@ -79,11 +87,16 @@ func (p *probe) getsOtherLimit(f *forgery) bool {
 	})
 }
 
-// getsOtherBucket reports whether the plain requests can be from one bucket, but not together with the forged ones.
+// getsOtherBucket reports whether the plain requests can be from one bucket, but not together with the forged ones. It
+// needs the trials, since a single forged request may have reached a node outside the cluster.
 func (p *probe) getsOtherBucket(f *forgery) bool {
+	round := p.trialsOf(f)
 	return slices.ContainsFunc(p.judgedLimits(), func(l Limit) bool {
 		plain := p.series(l, p.responses.of(nil))
 		oneBucket := len(plain.responses) > trials && plain.neededRefill() <= 1
-		return oneBucket && p.series(l, p.responses.of(nil, f)).refutesOneBucket()
+		fewestForged, _ := p.series(l, round.of(f)).span()
+		_, mostPlain := p.series(l, round.of(nil)).span()
+		gains := round.of(f).any(response.isAllowed) && fewestForged >= mostPlain
+		return gains && oneBucket && p.series(l, p.responses.of(nil, f)).refutesOneBucket()
 	})
 }

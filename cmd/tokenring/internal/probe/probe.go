@@ -39,11 +39,14 @@ const (
 type Config struct {
 	URL         *url.URL
 	Method      string
-	Header      http.Header       // of every request
-	Forge       http.Header       // tried in place of the guessed plans
-	Exhaust     bool              // continue until a request is denied
-	MaxRequests int               // in all
-	Transport   http.RoundTripper // nil for the network
+	Header      http.Header // of every request
+	Forge       http.Header // tried in place of the guessed plans
+	Exhaust     bool        // continue until a request is denied
+	MaxRequests int         // in all
+
+	// Tests replace the network and the order of requests.
+	transport http.RoundTripper
+	shuffle   func(n int, swap func(i, j int))
 }
 
 // A probe has the responses so far. Only the goroutine of Run changes it.
@@ -62,9 +65,12 @@ type probe struct {
 func Run(ctx context.Context, c Config) Report {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
-	if c.Transport == nil {
+	if c.transport == nil {
 		// A connection for each request reaches all servers behind a TCP load balancer, and no request is sent twice.
-		c.Transport = &http.Transport{DisableKeepAlives: true, MaxResponseHeaderBytes: 256 << 10}
+		c.transport = &http.Transport{DisableKeepAlives: true, MaxResponseHeaderBytes: 256 << 10}
+	}
+	if c.shuffle == nil {
+		c.shuffle = rand.Shuffle
 	}
 	p := &probe{Config: c, forgeries: forgeries(c.Forge), began: time.Now()}
 	p.gather(ctx)
@@ -113,7 +119,7 @@ func (p *probe) send(ctx context.Context, round []*forgery) {
 	if !p.canSend() {
 		return
 	}
-	rand.Shuffle(len(round), func(i, j int) { round[i], round[j] = round[j], round[i] })
+	p.shuffle(len(round), func(i, j int) { round[i], round[j] = round[j], round[i] })
 	round = round[:min(len(round), p.MaxRequests-p.sent)]
 	got, errs := make(responses, len(round)), make([]error, len(round))
 	var requests sync.WaitGroup

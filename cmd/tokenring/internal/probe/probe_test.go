@@ -195,7 +195,7 @@ func TestNoVerdictIsWrong(t *testing.T) {
 		case "nodes":
 			s.nodes = pick(random, 2, 3, 5)
 		}
-		r := s.probe(t, random, c)
+		r := s.probe(t, rand.New(rand.NewPCG(random.Uint64(), 0)), c)
 		if mistake == "nodes" && s.others > 0 {
 			disguisable++
 			if r.Verdict == Limited {
@@ -235,7 +235,7 @@ func TestSiteThatHangs(t *testing.T) {
 			}
 			began := time.Now()
 			r := Run(t.Context(), Config{
-				URL: &url.URL{Scheme: "http", Host: "site"}, MaxRequests: FewRequests, Transport: &http.Transport{DialContext: dial},
+				URL: &url.URL{Scheme: "http", Host: "site"}, MaxRequests: FewRequests, transport: &http.Transport{DialContext: dial},
 			})
 			if took := time.Since(began); took >= 30*time.Second || r.Findings[0].Code != want.code {
 				t.Errorf("%q: %s after %v, want %s", sent, r.Findings[0].Code, took, want.code)

@@ -29,7 +29,7 @@ func (c *Config) request(ctx context.Context, f *forgery) (response, error) {
 	if f != nil {
 		maps.Copy(req.Header, f.header())
 	}
-	res, err := c.Transport.RoundTrip(req.WithContext(ctx))
+	res, err := c.transport.RoundTrip(req.WithContext(ctx))
 	if err != nil {
 		return response{}, err
 	}

@@ -71,8 +71,9 @@ func (s site) probe(t *testing.T, random *rand.Rand, c Config) (report Report) {
 		if s.others > 0 {
 			time.Sleep(time.Duration(random.Int64N(int64(min(2*s.period, 100*s.others)))))
 		}
-		c.URL, c.Method, c.Transport = &url.URL{}, cmp.Or(c.Method, "GET"), running
+		c.URL, c.Method, c.transport = &url.URL{}, cmp.Or(c.Method, "GET"), running
 		c.MaxRequests = cmp.Or(c.MaxRequests, FewRequests)
+		c.shuffle = random.Shuffle
 		report = Run(t.Context(), c)
 		if running.requests > c.MaxRequests || running.requests != report.Requests {
 			t.Errorf("%d requests arrived, %d are reported, and %d are allowed", running.requests, report.Requests, c.MaxRequests)
