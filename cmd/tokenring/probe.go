@@ -1,11 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -19,10 +22,10 @@ import (
 const maxProbeRequests = 10_000
 
 type probeFlags struct {
-	method, format  string
-	headers, forged []string
-	exhaust         bool
-	maxRequests     int
+	method, body, format string
+	headers, forged      []string
+	exhaust              bool
+	maxRequests          int
 }
 
 func newProbe() *cobra.Command {
@@ -35,7 +38,8 @@ limit headers. The command says whether they were checked, whether they shared
 one bucket, and whether a forged address or plan header gets another one.
 
 It needs no access to the cluster, calls only this URL, and follows no redirect.
-The requests use real tokens: they are billed, and can lock your key out.`,
+The requests use real tokens: they are billed, and can lock your key out.
+For a site with a private CA, set SSL_CERT_FILE.`,
 		Example: `  tokenring probe https://shop.example/api/search
   tokenring probe https://shop.example/orders -X POST -H X-Api-Key:abc
   tokenring probe https://shop.example/ --exhaust --max-requests 500`,
@@ -51,7 +55,8 @@ The requests use real tokens: they are billed, and can lock your key out.`,
 	}
 	flags := c.Flags()
 	flags.StringArrayVarP(&f.headers, "header", "H", nil, "`header` of every request, as 'Name: value'; can be repeated")
-	flags.StringVarP(&f.method, "method", "X", http.MethodGet, "HTTP `method`")
+	flags.StringVarP(&f.method, "method", "X", "", "HTTP `method`; by default GET, or POST with --body")
+	flags.StringVarP(&f.body, "body", "d", "", "`text` to send as a form, or as the Content-Type in -H")
 	flags.StringArrayVar(&f.forged, "forge", nil, "`header` that must change nothing, as 'X-Plan: gold', in place of the guessed plans; can be repeated")
 	flags.BoolVar(&f.exhaust, "exhaust", false, "continue until a request is denied; finds shadow mode, and needs no rate limit headers")
 	addNumber(flags, &f.maxRequests, "max-requests", 200, "largest `number` of requests with --exhaust")
@@ -61,7 +66,11 @@ The requests use real tokens: they are billed, and can lock your key out.`,
 
 // config checks the arguments. Its errors quote none of them, since any may be a credential.
 func (f *probeFlags) config(site string, hasMax bool) (c probe.Config, err error) {
-	c = probe.Config{Method: strings.ToUpper(f.method), Exhaust: f.exhaust, MaxRequests: f.maxRequests}
+	method := http.MethodGet
+	if f.body != "" {
+		method = http.MethodPost
+	}
+	c = probe.Config{Method: cmp.Or(strings.ToUpper(f.method), method), Body: f.body, Exhaust: f.exhaust, MaxRequests: f.maxRequests}
 	switch {
 	case !httpguts.ValidHeaderFieldName(c.Method) || c.Method == http.MethodConnect:
 		return c, errors.New("-X: expected a method such as GET or POST")
@@ -130,7 +139,11 @@ func showProbe(c *cobra.Command, format string, r probe.Report) error {
 	const notice = "A probe uses real tokens."
 	verdict := probeVerdicts[r.Verdict]
 	var text strings.Builder
-	fmt.Fprintf(&text, "Requests: %d sent, %d denied. %s\n\n", r.Requests, r.Denied, notice)
+	fmt.Fprintf(&text, "Requests: %d sent", r.Requests)
+	for _, status := range slices.Sorted(maps.Keys(r.Statuses)) {
+		fmt.Fprintf(&text, ", %d got %d", r.Statuses[status], status)
+	}
+	fmt.Fprintf(&text, ". %s\n\n", notice)
 	for _, f := range r.Findings {
 		text.WriteString(paragraph("", f.Text))
 		if len(f.Causes) > 1 {

@@ -78,14 +78,14 @@ func TestProbeIsHarmless(t *testing.T) {
 			var requests atomic.Int64
 			site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				_, password, _ := r.BasicAuth()
-				got := fmt.Sprintln(r.Method, r.Host, r.RequestURI, r.Header.Get("Key"), password)
-				if want := fmt.Sprintln("POST shop.example", "/a%2Fb?key="+probeSecret, probeSecret, probeSecret); got != want {
+				got := fmt.Sprintln(r.Method, r.Host, r.RequestURI, r.Header.Get("Key"), password, r.PostFormValue("pin"))
+				if want := fmt.Sprintln("PUT shop.example", "/a%2Fb?key="+probeSecret, probeSecret, probeSecret, probeSecret); got != want {
 					t.Errorf("%s: request %q, want %q", name, got, want)
 				}
 				c.respond(w, requests.Add(1))
 			}))
 			url := fmt.Sprintf("http://ann:%s@%s/a%%2Fb?key=%[1]s", probeSecret, site.Listener.Addr())
-			code, out := probed(t, url, "-X", "post", "-H", "Key: "+probeSecret, "-H", "Host: shop.example", "-o", format)
+			code, out := probed(t, url, "-X", "put", "-d", "pin="+probeSecret, "-H", "Key: "+probeSecret, "-H", "Host: shop.example", "-o", format)
 			site.Close()
 			if code != c.code || requests.Load() != c.requests || !strings.Contains(out, "real tokens") {
 				t.Errorf("%s: exit %d after %d requests, want %d after %d: %s", name, code, requests.Load(), c.code, c.requests, out)

@@ -35,11 +35,11 @@ var failsOpen = []string{
 }
 
 // noLimit has the reasons for which a request passes without rate limit headers.
-var noLimit = slices.Concat(failsOpen, []string{
+var noLimit = slices.Concat([]string{
 	"The gateway or middleware skips this route or method. Add the limit to it.",
 	inShadowMode,
 	"Your key or its plan is unlimited. Look it up with tokenring key show --all-limits KEY.",
-})
+}, failsOpen)
 
 // Findings of a site that is limited.
 var (
@@ -98,7 +98,7 @@ var (
 		"The page needs a login. Send a cookie or a key with -H.",
 	}}
 	errorStatus = &kind{"error_status", Unknown, "The site responded with status %d and no rate limit headers.", []string{
-		"The request is refused before its check. Mend the URL, the method (-X) or the credentials (-H).",
+		"The request is refused before its check. Mend the URL, the method (-X), the body (-d) or the credentials (-H).",
 		"The application is down, or the site fails closed. Read its log, and run tokenring doctor.",
 	}}
 	noHeaders = &kind{"no_headers", Unknown, "No allowed request got rate limit headers: the site is not limited, or hides them. " +
@@ -108,7 +108,8 @@ var (
 	}, failsOpen)}
 	cache     = &kind{"cache", Unknown, "The requests were not counted in one bucket, but the responses may be from a cache.", []string{fromCache}}
 	exhausted = &kind{"exhausted", Unknown, "The site denies these requests, but too few passed to show that they share one bucket.", []string{
-		"The key was already exhausted, locked or banned. Wait until its bucket is full, or send another key with -H.",
+		"The key was already exhausted, locked or banned. Wait for its Retry-After and a few tokens more, " +
+			"send another key with -H, or reset a test key with tokenring key reset.",
 		sharedProxy,
 		"The site fails closed. Run tokenring doctor.",
 	}}
@@ -123,7 +124,8 @@ var (
 	planRead = &kind{"plan_read", Unknown, "The site reads X-Plan or X-Tier from the client: it refused an invalid plan with status 400.", []string{
 		"The application takes the plan from that header. Name one of your plans to confirm it, as in --forge 'X-Plan: gold'.",
 	}}
-	notExhausted = &kind{"not_exhausted", Unknown, "None of %d requests was denied, so the limit may not be enforced.", []string{
+	notExhausted = &kind{"not_exhausted", Unknown, "None of %d requests was denied, so --exhaust has not confirmed the limit.", []string{
 		"The limit allows that many, or delays requests. Raise --max-requests, or leave out --exhaust.",
+		"A lower limit, which is not named above, is not enforced. " + inShadowMode,
 	}}
 )

@@ -40,6 +40,7 @@ type Config struct {
 	URL         *url.URL
 	Method      string
 	Header      http.Header // of every request
+	Body        string      // sent as a form, unless Header has a Content-Type
 	Forge       http.Header // tried in place of the guessed plans
 	Exhaust     bool        // continue until a request is denied
 	MaxRequests int         // in all

@@ -24,11 +24,11 @@ func (v Verdict) Failed() bool { return v == NotLimited || v == Evadable }
 
 // A Report is the result of a probe. Its only text from the site are names of limits, which are safe to print.
 type Report struct {
-	Verdict  Verdict   `json:"verdict"`
-	Requests int       `json:"requests"`
-	Denied   int       `json:"denied"`
-	Limits   []Limit   `json:"limits"`
-	Findings []Finding `json:"findings"`
+	Verdict  Verdict     `json:"verdict"`
+	Requests int         `json:"requests"`
+	Statuses map[int]int `json:"statuses"` // how many responses had each
+	Limits   []Limit     `json:"limits"`
+	Findings []Finding   `json:"findings"`
 }
 
 // A Finding is something that the responses show.
@@ -62,7 +62,11 @@ func (p *probe) report() Report {
 	for i := range limits {
 		limits[i].Name = p.safeName(limits[i].Name)
 	}
-	return Report{verdictOf(found), p.sent, p.responses.count(response.isDenied), limits, found}
+	statuses := map[int]int{}
+	for _, r := range p.responses {
+		statuses[r.status]++
+	}
+	return Report{verdictOf(found), p.sent, statuses, limits, found}
 }
 
 // describe names a limit in a sentence.
@@ -74,8 +78,6 @@ func (p *probe) describe(l Limit) string {
 	switch {
 	case l.Concurrent:
 		return fmt.Sprintf("%s (%d at a time)", text, l.Capacity)
-	case l.Window > 0:
-		return fmt.Sprintf("%s (%d per %d s)", text, l.Capacity, l.Window)
 	case l.Capacity > 0:
 		return fmt.Sprintf("%s (%d tokens)", text, l.Capacity)
 	}
@@ -89,7 +91,7 @@ var (
 
 // safeName returns a name from a response, or "" if it is no name of a limit, or repeats what may be a credential.
 func (c *Config) safeName(name string) string {
-	private := []string{c.URL.User.String()}
+	private := []string{c.URL.User.String(), c.Body}
 	for _, values := range []http.Header{c.givenHeader(), c.Forge, http.Header(c.URL.Query())} {
 		for _, v := range values {
 			private = append(private, v...)

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -25,6 +26,10 @@ func (c *Config) request(ctx context.Context, f *forgery) (response, error) {
 	defer cancel()
 	req := &http.Request{Method: c.Method, URL: c.URL, Host: c.Header.Get("Host")}
 	req.Header = http.Header{"User-Agent": {"tokenring-probe"}, "Accept": {"*/*"}, "Cache-Control": {"no-cache"}}
+	if c.Body != "" {
+		req.Body, req.ContentLength = io.NopCloser(strings.NewReader(c.Body)), int64(len(c.Body))
+		req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	}
 	maps.Copy(req.Header, c.givenHeader())
 	if f != nil {
 		maps.Copy(req.Header, f.header())
