@@ -132,7 +132,11 @@ func TestDoctorIgnoresStrayTraffic(t *testing.T) {
 			w := newWorker(t, publicIP)
 			for i := range 300 {
 				junk := fmt.Sprint("junk", i)
-				for _, path := range []string{"/" + junk, "/v1/check?key=a&limit=" + junk, "/v1/check?limit=" + junk, "/v1/authorize/" + junk, "/v1/check"} {
+				paths := []string{"/" + junk, "/v1/check?key=a&limit=" + junk, "/v1/check"}
+				if line == closedNode { // an open node admits these, and reports their undefined limit
+					paths = append(paths, "/v1/check?limit="+junk, "/v1/authorize/"+junk)
+				}
+				for _, path := range paths {
 					sendRaw(t, web, rawRequest("GET "+path, "", "Authorization: Basic junk"))
 				}
 				sendRaw(t, web, rawRequest("POST /json", junk))

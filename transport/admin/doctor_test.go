@@ -125,7 +125,7 @@ func TestDoctor(t *testing.T) {
 		{"caller with TLS", handshakes("unexpected_tls", 4), "handshakes", "192.0.2.7", false},
 		{"Envoy of an older node", func(p *patient) { p.report.Troubles = map[string]int{report.EnvoyCalls: 1} }, "callers", "--envoy-callers", false},
 		{"mistyped limit", func(p *patient) {
-			p.report.Troubles, p.report.Undefined = map[string]int{report.UnknownLimit: 10}, map[string]int{"lgin": 10}
+			p.report.Troubles, p.report.Undefined = map[string]int{report.UnknownLimit: 1}, map[string]int{"lgin": 1}
 		}, "callers", "lgin", false},
 		{"wrong clock", func(p *patient) { p.report.ClockAhead = -11 * time.Second }, "clock", "b is 11s behind", false},
 		{"other tokens", func(p *patient) { p.setup.Tokens = 7 }, "files", "The tokens of b differ from those of a", false},

@@ -277,8 +277,8 @@ func TestAdvice(t *testing.T) {
 		{"unready without Envoy rules", []nodeReport{{"a", with(func(r *report.Report) { r.Up, r.NotReady, r.EnvoyRules = 3, "no domain", report.RulesEmpty }), nil}},
 			[]NodeFigures{a}, []string{"warning a is not ready: no domain.", "warning The Envoy configuration on a has no rules"}},
 		{"undefined limits", []nodeReport{{"a", with(func(r *report.Report) {
-			r.Troubles, r.Undefined = map[string]int{report.UnknownLimit: 11}, map[string]int{"a\nb": 1, "lgin": 10}
-		}), nil}}, []NodeFigures{a}, []string{`warning Checks failed because they name an undefined limit: "lgin", "a\nb" (11 in`}},
+			r.Troubles, r.Undefined = map[string]int{report.UnknownLimit: 3}, map[string]int{"a\nb": 1, "lgin": 2}
+		}), nil}}, []NodeFigures{a}, []string{`warning Checks failed because they name an undefined limit: "lgin", "a\nb" (3 in`}},
 	} {
 		got := advise(test.all, test.nodes, false)
 		ok := len(got) == len(test.want)
