@@ -6,11 +6,11 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
-	"github.com/tokenring/tokenring/test/wait"
 	"github.com/tokenring/tokenring/transport/client"
 )
 
@@ -70,16 +70,17 @@ func TestDoctorNoticesRefusedCallers(t *testing.T) {
 	}
 	goClient := func(token string) func(*testing.T) {
 		return func(t *testing.T) {
-			c, err := client.New(client.Config{Addrs: []string{publicIP + ":8081"}, Token: token})
+			c, err := client.New(client.Config{Addrs: []string{publicIP + ":8081"}, Token: token, Timeout: patience})
 			if err != nil {
 				t.Fatal(err)
 			}
 			c.Start()
 			defer c.Close(t.Context())
-			wait.For(t, patience, "repeated refusals", func() bool { // the client pauses between its attempts
-				_, _ = c.Allow(t.Context(), "default", "ann")
-				return !strings.Contains(adminText(t, "/metrics"), noRepeatedRefusals)
-			})
+			var calls sync.WaitGroup
+			for range 20 { // as tokenring probe causes them
+				calls.Go(func() { _, _ = c.Allow(t.Context(), "default", "ann") })
+			}
+			calls.Wait()
 		}
 	}
 	envoy := func(t *testing.T) {
@@ -89,7 +90,7 @@ func TestDoctorNoticesRefusedCallers(t *testing.T) {
 		}
 	}
 	const web, redis, check = publicIP + ":8080", publicIP + ":6379", "GET /v1/check?key=ann"
-	batch := rawRequest("POST /v1/checks", `{"checks":[{"key":"ann"}]}`)
+	batch := rawRequest("POST /v1/checks", `{"checks":[`+strings.Repeat(`{"key":"ann"},`, 10)+`{}]}`)
 	for _, c := range []struct {
 		name, line string
 		call       func(*testing.T)
@@ -97,7 +98,9 @@ func TestDoctorNoticesRefusedCallers(t *testing.T) {
 	}{
 		{"address", openNode, raw(web, rawRequest(check, "")), "HTTP, untrusted address"},
 		{"balanced", openNode, raw(privateIP+":8080", rawRequest(check, "", "X-Forwarded-For: "+publicIP)), "HTTP, untrusted address"},
-		{"batch", closedNode, raw(web, batch), "HTTP, no token"},
+		{"batch", closedNode, func(t *testing.T) { sendRaw(t, web, batch) }, "HTTP, no token"},
+		{"undefined limit", openNode, raw(web, rawRequest(check+"&limit=lgin", "")), "HTTP, untrusted address"},
+		{"gateway with an undefined limit", closedNode, raw(web, rawRequest("GET /v1/authorize/lgin", "")), "HTTP, untrusted gateway"},
 		{"wrong token", closedNode, raw(web, rawRequest(check, "", "Authorization: Bearer callers/token")), "HTTP, unknown token"},
 		{"weak token", closedNode, raw(web, rawRequest(check, "", "Authorization: Bearer "+weakToken)), "HTTP, token without the permission"},
 		{"gateway", closedNode, raw(web, rawRequest("GET /v1/authorize/default", "")), "HTTP, untrusted gateway"},
@@ -149,7 +152,7 @@ func TestDoctorIgnoresStrayTraffic(t *testing.T) {
 				}
 			}
 			for range 3 {
-				sendRaw(t, web, rawRequest("POST /v1/checks", `{"checks":[`+strings.Repeat(`{"key":"a"},`, 20)+`{}]}`))
+				sendRaw(t, web, rawRequest("POST /v1/checks", `{"checks":[`+strings.Repeat(`{"key":"a"},`, 2)+`{}]}`))
 				sendRaw(t, web, "\x16\x03\x01junk")
 				w.call(t.Context(), t)
 			}
@@ -166,6 +169,9 @@ func TestDoctorIgnoresStrayTraffic(t *testing.T) {
 			sendRaw(t, publicIP+":8081", "\x00junk\xff")
 		}
 		awaitDiagnosis(t, 0, "", ignoreSetup)
+		if !strings.Contains(adminText(t, "/metrics"), `{cause="plaintext",port="http"} 0`) {
+			t.Error("junk counts for the alert")
+		}
 		sendRaw(t, publicIP+":8080", rawRequest("GET /v1/authorize/default", ""))
 		awaitDiagnosis(t, 2, publicIP, ignoreSetup)
 	})

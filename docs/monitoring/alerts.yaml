@@ -192,9 +192,16 @@ groups:
             Most gateways and clients then fail open, so their requests are not limited. `tokenring doctor` and the log
             name the caller and the remedy. If the caller is not yours, block it.
       # A scan ends within minutes, and a stray connection comes alone. A misconfigured caller keeps trying.
+      # After v0.5.0, TokenringCallersRefused covers a missing client certificate.
       - alert: TokenringHandshakesFail
         expr: |
-          max by (namespace, job, port, cause) (increase(tokenring_tls_handshake_failures_total[5m])) > 2
+          max by (namespace, job, port, cause) (
+            increase(tokenring_tls_handshake_failures_total{cause!="stray"}[5m])
+            unless (
+              tokenring_tls_handshake_failures_total{cause="no_client_certificate"}
+              and on (namespace, job, instance) tokenring_repeated_refusals_total
+            )
+          ) > 2
         for: 10m
         labels: {severity: warning}
         annotations:

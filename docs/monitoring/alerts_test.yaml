@@ -346,6 +346,19 @@ tests:
       - expr: group by (alertname, job) (last_over_time(ALERTS{alertstate="firing"}[1d]))
         eval_time: 25m
         exp_samples: [{labels: '{alertname="TokenringHandshakesFail", job="failing"}', value: 1}]
+  - name: A missing client certificate fires one alert, and junk none
+    interval: 1m
+    input_series:
+      - {series: 'tokenring_tls_handshake_failures_total{job="new", cause="no_client_certificate"}', values: 0+9x25}
+      - {series: 'tokenring_repeated_refusals_total{job="new"}', values: 0+9x25}
+      - {series: 'tokenring_tls_handshake_failures_total{job="old", cause="no_client_certificate"}', values: 0+9x25}
+      - {series: 'tokenring_tls_handshake_failures_total{job="healthy", cause="stray"}', values: 0+9x25}
+    promql_expr_test:
+      - expr: group by (alertname, job) (last_over_time(ALERTS{alertstate="firing"}[1d]))
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="TokenringCallersRefused", job="new"}', value: 1}
+          - {labels: '{alertname="TokenringHandshakesFail", job="old"}', value: 1}
   - name: A limits file is refused from the start
     interval: 1m
     input_series:

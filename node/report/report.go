@@ -123,11 +123,12 @@ type Report struct {
 	ClockAhead time.Duration `json:"clock_ahead_ns,omitempty"`
 }
 
-// A RefusedCaller keeps sending checks that it may not send, the last of them within a minute.
+// A RefusedCaller has sent checks that it may not send, the last of them within a minute.
 type RefusedCaller struct {
 	From   string `json:"from"` // its address
 	API    string `json:"api"`
 	Reason string `json:"reason"`
+	Checks int    `json:"checks"` // refused in a row, counted up to ten
 }
 
 // A RulesState says why a node has no Envoy rules.

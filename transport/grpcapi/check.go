@@ -93,7 +93,7 @@ func (s *Server) decideInto(
 	})
 	a := askeds.Get().(*asked)
 	defer a.drop()
-	recorded := false // a refused batch counts once
+	recorded := 0 // refused checks
 	for i, m := range checks {
 		results[i] = &messages[i]
 		results[i].Id, results[i].DryRun = m.GetId(), m.GetDryRun()
@@ -105,8 +105,8 @@ func (s *Server) decideInto(
 		if err != nil {
 			results[i].Error = errorOf(err)
 			s.refused(ctx, err)
-			if !recorded {
-				recorded = s.gate.Refused("gRPC", s.gate.EvidenceOf(ctx), &r, err)
+			if recorded < admission.MaxRecorded && s.gate.Refused("gRPC", s.gate.EvidenceOf(ctx), &r, err) {
+				recorded++
 			}
 			s.tracer.Span(ctx).Rejected(err)
 			continue

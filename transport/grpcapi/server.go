@@ -208,7 +208,7 @@ func (s *Server) greet(ctx context.Context, call *tap.Info) (context.Context, er
 		client, err := s.client(ctx)
 		if err != nil {
 			if single || call.FullMethodName == tokenringv1.RateLimitService_CheckStream_FullMethodName {
-				s.gate.Refused("gRPC", s.gate.EvidenceOf(ctx), nil, &request.Error{Code: request.Unauthenticated, Message: status.Convert(err).Message()})
+				s.gate.RefusedGRPC(s.gate.EvidenceOf(ctx), !single, err)
 			}
 			s.traceRefusal(ctx, call.FullMethodName, err)
 			return ctx, err

@@ -44,7 +44,7 @@ type exchange struct {
 
 	reply
 
-	recorded bool // as a refused call, which counts once for a batch
+	recorded int // refused checks
 	fields   fields
 	checks   []node.Check
 	answers  []node.Answer
@@ -252,8 +252,8 @@ func (s *Server) admit(x *exchange) (identity.Client, error) {
 // refused reports the error of a check, which a permission or a client certificate may have prevented. check may be nil.
 func (s *Server) refused(x *exchange, check *request.Request, err error) {
 	e := s.evidenceWithToken(x)
-	if !x.recorded {
-		x.recorded = s.gate.Refused("HTTP", e, check, err)
+	if x.recorded < admission.MaxRecorded && s.gate.Refused("HTTP", e, check, err) {
+		x.recorded++
 	}
 	if x.conn != nil {
 		handshake.ListenerOf(x.conn.Conn).Refused(e, err)

@@ -3,7 +3,6 @@ package admission
 import (
 	"errors"
 	"net/netip"
-	"slices"
 
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/internal/checkup"
@@ -11,36 +10,48 @@ import (
 	"github.com/tokenring/tokenring/transport/request"
 )
 
-// Refused records that a call with checks has failed, if its sender lacks a permission, and reports whether it did so. check is
-// nil if it was not decoded.
+// MaxRecorded is how many refused checks of one batch are worth recording.
+const MaxRecorded = checkup.Repeats
+
+// Refused records that a check has failed, if its sender lacks a permission, and reports whether it did so. check is nil if it was
+// not decoded.
 func (g *Gate) Refused(api string, e identity.Evidence, check *request.Request, err error) bool {
 	code := request.AsError(err).Code
 	isRefusal := code == request.PermissionDenied || code == request.Unauthenticated
-	if !isRefusal || check != nil && !g.isFromService(e, check) {
+	if !isRefusal || check != nil && !isFromService(e, check) {
 		return false
 	}
-	client, tokenErr := g.quiet.Admit(e)
-	reason := reasonFor(e, client, tokenErr)
-	g.config.Refusals.Add(refused.Call{From: client.Addr, API: api, Reason: reason, Credential: e.Authorization, Err: err})
+	call := g.refusedCall(api, e, err)
+	switch {
+	case check == nil:
+	case check.Limit != "":
+		call.Limits = []string{check.Limit}
+	default:
+		call.Limits = check.Limits
+	}
+	g.config.Refusals.Add(call)
 	return true
 }
 
-// isFromService reports whether a service may have sent a check. A scanner knows no limit, and an end user behind a proxy sends
-// no key.
-func (g *Gate) isFromService(e identity.Evidence, r *request.Request) bool {
+// RefusedGRPC records the error of Admit for a gRPC call or stream with checks.
+func (g *Gate) RefusedGRPC(e identity.Evidence, isStream bool, err error) {
+	call := g.refusedCall("gRPC", e, err)
+	call.Stream = isStream
+	g.config.Refusals.Add(call)
+}
+
+func (g *Gate) refusedCall(api string, e identity.Evidence, err error) refused.Call {
+	client, tokenErr := g.quiet.Admit(e)
+	return refused.Call{From: client.Addr, API: api, Reason: reasonFor(e, client, tokenErr), Credential: e.Authorization, Err: err}
+}
+
+// isFromService reports whether a service may have sent a check. An end user behind a proxy sends no key.
+func isFromService(e identity.Evidence, r *request.Request) bool {
 	hasKey := r.Key != nil || r.Keys != nil
+	isInline := r.Rate != nil || r.Quota != nil || r.Concurrent != nil || r.Window != nil
+	hasLimit := isInline || r.Limit != "" || r.Limits != nil
 	isProxied := len(e.ForwardedFor) > 0 || e.Passed
-	switch defined := g.config.Refusals.Defined; {
-	case isProxied && !hasKey:
-		return false
-	case r.Rate != nil || r.Quota != nil || r.Concurrent != nil || r.Window != nil:
-		return true
-	case r.Limit != "":
-		return defined(r.Limit)
-	case r.Limits != nil:
-		return slices.ContainsFunc(r.Limits, defined)
-	}
-	return hasKey
+	return hasKey || hasLimit && !isProxied
 }
 
 // reasonFor explains a refusal, given the result of the sender's admission.
@@ -60,8 +71,8 @@ func reasonFor(e identity.Evidence, client identity.Client, err error) string {
 
 // RefusedGateway records the error of AdmitGateway for a request that names these limits.
 func (g *Gate) RefusedGateway(gateway netip.Addr, limits []string, err error) {
-	if slices.ContainsFunc(limits, g.config.Refusals.Defined) {
-		g.config.Refusals.Add(refused.Call{From: gateway, API: "HTTP", Reason: checkup.UntrustedGateway, Err: err})
+	if len(limits) > 0 {
+		g.config.Refusals.Add(refused.Call{From: gateway, API: "HTTP", Reason: checkup.UntrustedGateway, Limits: limits, Err: err})
 	}
 }
 

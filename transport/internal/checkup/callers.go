@@ -9,7 +9,7 @@ import (
 	"github.com/tokenring/tokenring/node/report"
 )
 
-// Repeats is how often a mistake must recur before it needs action. A service repeats its mistake, and a scanner moves on.
+// Repeats is how many checks of a caller must be refused before that needs action. A service repeats its mistake, and a scanner moves on.
 const Repeats = 10
 
 // MaxCallers is how many refused callers a finding names.
@@ -41,24 +41,48 @@ var remedies = map[string]string{
 // Remedy says how to admit a caller that is refused for a reason, which may be one of a later release.
 func Remedy(reason string) string { return cmp.Or(remedies[reason], "See the node's log.") }
 
-// OfRefused returns one finding for all callers that nodes keep refusing.
-func OfRefused(nodes string, callers []report.RefusedCaller) (found Findings) {
-	var names, do []string
-	for _, c := range callers {
-		name := fmt.Sprintf("%s (%s, %s)", c.From, c.API, c.Reason)
-		if !slices.Contains(names, name) {
-			names = append(names, name)
-		}
-		if !slices.Contains(do, Remedy(c.Reason)) {
-			do = append(do, Remedy(c.Reason))
+// OfRefused returns one finding for the callers that nodes have refused, by node id. It names the services among them. If there are
+// none, it only notes the others.
+func OfRefused(byNode map[string][]report.RefusedCaller) (found Findings) {
+	// A client spreads its checks over the nodes. A scanner visits each node too, so only repetitions add up.
+	repetitions := map[string]int{}
+	level := Hint
+	isService := func(c report.RefusedCaller) bool { return 1+repetitions[nameOf(c)] >= Repeats }
+	for _, callers := range byNode {
+		for _, c := range callers {
+			repetitions[nameOf(c)] += c.Checks - 1
+			if isService(c) {
+				level = Fault
+			}
 		}
 	}
+	var nodes, names, do []string
+	for node, callers := range byNode {
+		for _, c := range callers {
+			if level == Hint || isService(c) {
+				nodes = append(nodes, node)
+				names = append(names, nameOf(c))
+				do = append(do, Remedy(c.Reason))
+			}
+		}
+	}
+	names = distinct(names)
 	if len(names) > MaxCallers {
 		names = append(names[:MaxCallers], "and others")
 	}
-	if len(names) > 0 {
-		found.add(Callers, Fault, strings.Join(do, " ")+" If a caller is not yours, block it. This clears a minute after the last refusal.",
-			"Callers keep being refused on %s: %s. Most callers then fail open, so their requests are not limited.", nodes, strings.Join(names, ", "))
+	where, who, remedy := strings.Join(distinct(nodes), ", "), strings.Join(names, ", "), strings.Join(distinct(do), " ")
+	switch {
+	case level == Fault:
+		found.add(Callers, Fault, remedy+" If a caller is not yours, block it. This clears a minute after the last refusal.",
+			"Callers keep being refused on %s: %s. Most callers then fail open, so their requests are not limited.", where, who)
+	case who != "":
+		found.add(Callers, Hint, "None, unless a caller is yours. If it is: "+remedy, "A few checks were refused on %s: %s.", where, who)
 	}
 	return found
 }
+
+func nameOf(c report.RefusedCaller) string {
+	return fmt.Sprintf("%s (%s, %s)", c.From, c.API, c.Reason)
+}
+
+func distinct(all []string) []string { return slices.Compact(slices.Sorted(slices.Values(all))) }

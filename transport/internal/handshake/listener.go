@@ -24,6 +24,9 @@ var probe = []byte("GET /readyz?probe ")
 // ownRequest matches the first bytes of a node's callers: a path of its HTTP APIs, HTTP/2, a PROXY header, or a Redis command.
 var ownRequest = regexp.MustCompile(`^([A-Z]+ /(v1/|json |readyz|health|metrics)|PRI \* |PROXY |\r\n\r\n\x00|\*\d+\r\n)`)
 
+// stray is the metric's cause for other plain text, which neither the log nor doctor reports.
+const stray = "stray"
+
 // A Port describes a client port.
 type Port struct {
 	Name string      // the label of the metric
@@ -132,7 +135,7 @@ func (c *conn) begin(first []byte) {
 		c.pending, c.since = true, time.Now()
 	case c.peer().IsLoopback() && (p.PlainOnLoopback || bytes.HasPrefix(first, probe)):
 	case !ownRequest.Match(first): // a scanner
-		c.owner.monitor.total.WithLabelValues(p.Name, string(Plaintext)).Inc()
+		c.owner.monitor.total.WithLabelValues(p.Name, stray).Inc()
 	default:
 		c.owner.fail(Plaintext, c.peer(), nil)
 	}

@@ -50,8 +50,8 @@ type source struct {
 }
 
 type history struct {
-	runs map[uint64]run // by the hash of the credential
-	best run            // the latest run of a service, or else the longest
+	runs map[uint64]run // by the result of Monitor.runOf
+	best run            // the latest run of a service, or else the longest of the last minute
 	from netip.Addr     // of best
 }
 
@@ -74,19 +74,21 @@ func (h *history) length() int { return h.best.length() }
 func New(metrics prometheus.Registerer, log *slog.Logger) *Monitor {
 	total := prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "tokenring_repeated_refusals_total",
-		Help: "Refused calls of callers that keep sending checks without the permission, from the tenth call on.",
+		Help: "Refused checks of callers that keep sending them without the permission, from the tenth on.",
 	})
 	metrics.MustRegister(total)
 	return &Monitor{Defined: func(string) bool { return true }, log: log, total: total, seed: maphash.MakeSeed(), sources: map[source]*history{}}
 }
 
-// A Call is a refused request with checks.
+// A Call is a refused check.
 type Call struct {
 	From       netip.Addr
 	API        string
-	Reason     string // a constant of package checkup
-	Credential string // neither stored nor shown
-	Err        error  // what the caller was told, for the log
+	Reason     string   // a constant of package checkup
+	Credential string   // neither stored nor shown
+	Err        error    // what the caller was told, for the log
+	Limits     []string // nil if unknown
+	Stream     bool     // it is a whole stream, whose checks the node never sees
 }
 
 // Add records a call.
@@ -94,15 +96,24 @@ func (m *Monitor) Add(c Call) {
 	c.From = c.From.Unmap().WithZone("")
 	switch isService, logs := m.count(c); {
 	case logs && isService:
-		checkup.OfRefused("this node", m.Recent()).Log(m.log)
+		checkup.OfRefused(map[string][]report.RefusedCaller{"this node": m.Recent()}).Log(m.log)
 	case logs:
 		m.log.Warn("refused a caller, which may be failing open", "caller", c.From, "api", c.API,
 			"error", input.Cut(c.Err.Error(), 200), "remedy", checkup.Remedy(c.Reason))
 	}
 }
 
+// runOf tells the runs of one source apart. A scanner guesses credentials and limits, so each guess has its own run.
+func (m *Monitor) runOf(c Call) uint64 {
+	guess := ""
+	if len(c.Limits) > 0 && !slices.ContainsFunc(c.Limits, m.Defined) {
+		guess = c.Limits[0]
+	}
+	return maphash.Comparable(m.seed, [2]string{c.Credential, guess})
+}
+
 func (m *Monitor) count(c Call) (isService, logs bool) {
-	key, credential := source{identity.Network(c.From), c.API, c.Reason}, maphash.String(m.seed, c.Credential)
+	key, credential := source{identity.Network(c.From), c.API, c.Reason}, m.runOf(c)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	h := m.sources[key]
@@ -116,8 +127,11 @@ func (m *Monitor) count(c Call) (isService, logs bool) {
 		makeRoom(h.runs, maxCredentials)
 	}
 	r = run{min(r.length()+1, checkup.Repeats), time.Now()}
+	if c.Stream { // only a client opens one, and it pauses before the next
+		r.count = checkup.Repeats
+	}
 	h.runs[credential] = r
-	if r.count >= h.length() {
+	if r.count >= h.length() || time.Since(h.best.last) >= quietAfter {
 		h.best, h.from = r, c.From
 	}
 	isService = r.count == checkup.Repeats
@@ -149,21 +163,23 @@ func makeRoom[K comparable, V interface{ length() int }](all map[K]V, size int) 
 	delete(all, slices.MinFunc(sample, func(a, b K) int { return all[a].length() - all[b].length() }))
 }
 
-// Recent returns the services that were refused within the last minute, up to one more than a finding names. It is never nil.
+// Recent returns the callers with the most refusals, the last within a minute, up to one more than a finding names. It is never nil.
 func (m *Monitor) Recent() []report.RefusedCaller {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	all := []report.RefusedCaller{}
 	for key, h := range m.sources {
-		if h.best.count < checkup.Repeats || time.Since(h.best.last) >= quietAfter {
+		if time.Since(h.best.last) >= quietAfter {
 			continue
 		}
 		from := "a Unix socket"
 		if h.from.IsValid() {
 			from = h.from.String()
 		}
-		all = append(all, report.RefusedCaller{From: from, API: key.api, Reason: key.reason})
+		all = append(all, report.RefusedCaller{From: from, API: key.api, Reason: key.reason, Checks: h.best.count})
 	}
-	slices.SortFunc(all, func(a, b report.RefusedCaller) int { return cmp.Compare(a.From+a.API+a.Reason, b.From+b.API+b.Reason) })
+	slices.SortFunc(all, func(a, b report.RefusedCaller) int {
+		return cmp.Or(b.Checks-a.Checks, cmp.Compare(a.From, b.From), cmp.Compare(a.API, b.API), cmp.Compare(a.Reason, b.Reason))
+	})
 	return all[:min(len(all), checkup.MaxCallers+1)]
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -11,7 +12,14 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/tokenring/tokenring/node/report"
+	"github.com/tokenring/tokenring/transport/internal/checkup"
 )
+
+func services(m *Monitor) []report.RefusedCaller {
+	return slices.DeleteFunc(m.Recent(), func(c report.RefusedCaller) bool { return c.Checks < checkup.Repeats })
+}
 
 func TestServiceAmongScanners(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -27,15 +35,15 @@ func TestServiceAmongScanners(t *testing.T) {
 			}
 		}
 		scan(5000)
-		if len(m.Recent()) > 0 || len(m.sources) > maxSources {
-			t.Fatalf("after a scan: %v, and %d sources", m.Recent(), len(m.sources))
+		if len(services(m)) > 0 || len(m.sources) > maxSources {
+			t.Fatalf("after a scan: %v, and %d sources", services(m), len(m.sources))
 		}
 		for range 100 {
 			m.Add(service)
 			scan(10)
 		}
 		scan(5000)
-		if got := m.Recent(); len(got) != 1 || got[0].From != "192.0.2.7" {
+		if got := services(m); len(got) != 1 || got[0].From != "192.0.2.7" {
 			t.Errorf("got %v, want the service", got)
 		}
 		if text := log.String(); strings.Count(text, "\n") != 2 || strings.Contains(text, service.Credential) {
@@ -43,7 +51,7 @@ func TestServiceAmongScanners(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		scan(100)
-		if got := m.Recent(); len(got) > 0 {
+		if got := services(m); len(got) > 0 {
 			t.Errorf("a minute after the last refusal: %v", got)
 		}
 	})
@@ -57,7 +65,7 @@ func TestRareCalls(t *testing.T) {
 				time.Sleep(pause)
 				m.Add(Call{Err: errors.New("no")})
 			}
-			if got := m.Recent(); len(got) != want {
+			if got := services(m); len(got) != want {
 				t.Errorf("a call every %v: %v", pause, got)
 			}
 		})
