@@ -209,7 +209,8 @@ func TestDoctorNoticesAWrongClock(t *testing.T) {
 	t.Parallel()
 	for name, config := range map[string]harness.Config{
 		"one": {Nodes: 1}, "two": {Nodes: 2}, "three": {Nodes: 3},
-		"redis": {Nodes: 1, Flags: []string{"--backend", "redis", "--redis-url", redistest.Start(t).URL()}},
+		"failover": {Nodes: 3, Flags: []string{"--redis-url", "redis://127.0.0.1:1"}}, // only the other nodes can tell the time
+		"redis":    {Nodes: 1, Flags: []string{"--backend", "redis", "--redis-url", redistest.Start(t).URL()}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			config.Unsteady = true
@@ -226,7 +227,7 @@ func TestDoctorNoticesAWrongClock(t *testing.T) {
 			wrong.Leave()
 			wrong.Clock = time.Second
 			wrong.Start()
-			awaitDoctor(t, asked, "", "--ignore", "data")
+			awaitDoctor(t, asked, "", "--ignore", "data,redis")
 		})
 	}
 }

@@ -115,6 +115,8 @@ func TestDoctor(t *testing.T) {
 		{"open ports", func(p *patient) { p.setup.OpenToStrangers = true }, "peer-security", "tokenring init", false},
 		{"plain ports", func(p *patient) { p.setup.PlainPorts = []string{"--http"} }, "client-tls", "reach b in plain text (--http)", false},
 		{"any proxy", func(p *patient) { p.setup.AnyProxy = true }, "callers", "trusted proxy on b", false},
+		{"failover Redis is down", func(p *patient) { p.setup.RedisError = "refused" }, "redis", "fail on b", false},
+		{"failover Redis evicts", func(p *patient) { p.setup.RedisEvicts = true }, "redis", "noeviction", false},
 		{"no data", func(p *patient) { p.setup.Data = false }, "data", "no --data on b", false},
 		{"ending CA", certificate("peer-ca", false), "certificates", "--peer-ca expires soon on b, at 1970-01-01", false},
 		{"expired", certificate("tls-cert", true), "certificates", "--tls-cert has expired on b", false},

@@ -65,7 +65,7 @@ func (n *Node) clusterFindings() checkup.Findings {
 
 // clockAhead returns how far the machine's clock is ahead of the time that quotas use.
 func (n *Node) clockAhead() time.Duration {
-	if n.redisMonitor != nil {
+	if n.config.Backend == BackendRedis {
 		return n.redisMonitor.ClockAhead()
 	}
 	return time.Since(n.editTime().Round(0)) // without the monotonic reading

@@ -42,9 +42,7 @@ func OfSetups(all Setups, redis bool) (found Findings) {
 	found.onSecurity(all)
 	found.onCredentials(all)
 	found.onData(all, redis)
-	if redis {
-		found.onRedis(all)
-	}
+	found.onRedis(all, redis)
 	for _, s := range all {
 		for _, warning := range s.Reply.Warnings {
 			found.add(Files, Doubt, "Correct it, unless it is intended.", "%s: %s.", s.Node, warning)
@@ -136,7 +134,8 @@ func (found *Findings) onData(all Setups, redis bool) {
 	}
 }
 
-func (found *Findings) onRedis(all Setups) {
+// onRedis also covers a Redis that only the failure policy uses.
+func (found *Findings) onRedis(all Setups, isBackend bool) {
 	isFailing := func(s Setup) bool { return s.RedisError != "" }
 	if at := slices.IndexFunc(all, func(s survey.Replied[Setup]) bool { return isFailing(s.Reply) }); at >= 0 {
 		found.add(Redis, Fault, "Check Redis, --redis-url, and the network between Redis and the nodes.",
@@ -145,7 +144,7 @@ func (found *Findings) onRedis(all Setups) {
 	if nodes := all.Where(func(s Setup) bool { return s.RedisEvicts }); nodes != "" {
 		*found = append(*found, OfEvictingRedis("The Redis of "+nodes)...)
 	}
-	if len(all) == 1 && all[0].Reply.Seeds == 0 {
+	if isBackend && len(all) == 1 && all[0].Reply.Seeds == 0 {
 		found.add(Size, Doubt, "Set --join, unless this is the only node.",
 			"Redis has only the usage, so nodes that share it without --join do not share bans, grants, edits of limits or events.")
 	}
