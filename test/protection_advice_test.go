@@ -20,7 +20,7 @@ func TestProtectionIsRecommendedOnce(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := harness.Start(t, harness.Config{Nodes: 1, Limits: c.limits, Flags: c.flags}).Nodes()[0]
-			count := func() int { return strings.Count(n.Log(), "set --protect-usage") }
+			count := func() int { return strings.Count(n.Log(), "check=protect-usage") }
 			atStart := count()
 			for _, limit := range []string{"first", "second"} {
 				n.Operate("PUT", "/v1/limits/"+limit, `{"quota":"5/month","keep_usage":"32d"}`)

@@ -54,3 +54,14 @@ func TestDoctorNotesDoubtfulSettings(t *testing.T) {
 		awaitDiagnosis(t, 0, "10.1.2.3/8", ignoreSetup)
 	})
 }
+
+func TestDoctorNotesStandingWarnings(t *testing.T) {
+	inContainer(t, "files", nil, func(t *testing.T) {
+		file(t, "doubtful.yaml", "limits: [{name: api, rate: 5/s, identify: header:Authorization, overrides: [{key: bare, rate: 1/s}]}]\n")
+		runNode(t, "serve --limits doubtful.yaml --max-conns 2000000000")
+		awaitDiagnosis(t, 0, "doubtful.yaml:1", ignoreSetup)
+		awaitDiagnosis(t, 0, "max-conns=2000000000", ignoreSetup)
+		file(t, "doubtful.yaml", "limits: [{name: api, rate: 5/s}]\n")
+		wait.For(t, patience, "the note to clear", func() bool { return !strings.Contains(adminText(t, "/v1/doctor"), "doubtful.yaml") })
+	})
+}

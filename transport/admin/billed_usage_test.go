@@ -131,8 +131,10 @@ func TestRefusedEditNamesItsField(t *testing.T) {
 
 func TestNodesThatDifferInProtection(t *testing.T) {
 	var a adviser
-	a.onProtection(checkup.Setups{{Node: "a", Reply: checkup.Setup{ProtectUsage: new(true)}}, {Node: "b", Reply: checkup.Setup{ProtectUsage: new(false)}}})
-	result := check{name: checkProtection}.evaluate(a, nil)
+	a.addFindings(checkup.OfSetups(checkup.Setups{
+		{Node: "a", Reply: checkup.Setup{ProtectUsage: new(true)}}, {Node: "b", Reply: checkup.Setup{ProtectUsage: new(false)}},
+	}, false))
+	result := check{name: checkup.Protection}.evaluate(a, nil)
 	if result.Status != statusFailed || !strings.Contains(fmt.Sprint(result), "set on a, but not on b") {
 		t.Errorf("%+v", result)
 	}

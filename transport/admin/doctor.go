@@ -15,31 +15,6 @@ import (
 	"github.com/tokenring/tokenring/transport/internal/survey"
 )
 
-// The names of the health checks that the command "tokenring doctor" runs. Scripts pass them to --ignore, so they never
-// change.
-const (
-	checkMembers      = "members"
-	checkDead         = "dead-members"
-	checkSize         = checkup.Size
-	checkMinNodes     = checkup.MinNodes
-	checkVersions     = "versions"
-	checkReplication  = "replication"
-	checkZones        = checkup.Zones
-	checkLinks        = "links"
-	checkDegraded     = "degraded"
-	checkRedis        = checkup.Redis
-	checkCapacity     = checkup.Capacity
-	checkData         = checkup.Data
-	checkGaps         = "gaps"
-	checkProtection   = "protect-usage"
-	checkFiles        = checkup.Files
-	checkPeerSecurity = checkup.PeerSecurity
-	checkClientTLS    = checkup.ClientTLS
-	checkCertificates = checkup.Certificates
-	checkHandshakes   = "handshakes"
-	checkCallers      = checkup.Callers
-)
-
 // A check is one health check of the command "tokenring doctor". It groups the advice on one subject, and has nothing
 // to do with rate limit checks.
 type check struct {
@@ -54,27 +29,27 @@ type check struct {
 }
 
 var checks = []check{
-	{name: checkMembers, okSummary: "all nodes respond, and are active and ready", strict: true, needsNoReports: true},
-	{name: checkDead, okSummary: "no node is dead", needsNoReports: true},
-	{name: checkSize, okSummary: "at least three nodes, and one for each seed", needsNoReports: true},
-	{name: checkMinNodes, okSummary: "no node is below --min-nodes"},
-	{name: checkVersions, okSummary: "all nodes run the same version", strict: true},
-	{name: checkReplication, okSummary: "no replica is incomplete or lags", strict: true},
-	{name: checkZones, okSummary: "zones are even, or not in use", needsNoReports: true},
-	{name: checkLinks, okSummary: "no broken or slow link, and no slow member"},
+	{name: checkup.Members, okSummary: "all nodes respond, and are active and ready", strict: true, needsNoReports: true},
+	{name: checkup.Dead, okSummary: "no node is dead", needsNoReports: true},
+	{name: checkup.Size, okSummary: "at least three nodes, and one for each seed", needsNoReports: true},
+	{name: checkup.MinNodes, okSummary: "no node is below --min-nodes"},
+	{name: checkup.Versions, okSummary: "all nodes run the same version", strict: true},
+	{name: checkup.Replication, okSummary: "no replica is incomplete or lags", strict: true},
+	{name: checkup.Zones, okSummary: "zones are even, or not in use", needsNoReports: true},
+	{name: checkup.Links, okSummary: "no broken or slow link, and no slow member"},
 	{name: checkup.Clock, okSummary: "no clock is known to differ from another"},
-	{name: checkDegraded, okSummary: "no degraded checks in the last minute"},
-	{name: checkRedis, okSummary: "Redis responds and does not evict, or is not in use"},
-	{name: checkCapacity, okSummary: "enough memory and connections"},
-	{name: checkData, okSummary: "every node writes to --data"},
-	{name: checkGaps, okSummary: "usage reports have no open gap", needsNoReports: true},
-	{name: checkProtection, okSummary: "billed usage is protected, or there is none"},
-	{name: checkFiles, okSummary: "no file is refused, and limits and tokens agree"},
-	{name: checkPeerSecurity, okSummary: "no other host can join without keys"},
-	{name: checkClientTLS, okSummary: "other hosts reach client ports only over TLS"},
-	{name: checkCertificates, okSummary: "no certificate is unusable or near its expiry"},
-	{name: checkHandshakes, okSummary: "no TLS handshake has failed in the last minute"},
-	{name: checkCallers, okSummary: "none is refused; proxies, limits and plans are known"},
+	{name: checkup.Degraded, okSummary: "no degraded checks in the last minute"},
+	{name: checkup.Redis, okSummary: "Redis responds and does not evict, or is not in use"},
+	{name: checkup.Capacity, okSummary: "enough memory and connections"},
+	{name: checkup.Data, okSummary: "every node writes to --data"},
+	{name: checkup.Gaps, okSummary: "usage reports have no open gap", needsNoReports: true},
+	{name: checkup.Protection, okSummary: "billed usage is protected, or there is none"},
+	{name: checkup.Files, okSummary: "no file is refused, and limits and tokens agree"},
+	{name: checkup.PeerSecurity, okSummary: "no other host can join without keys"},
+	{name: checkup.ClientTLS, okSummary: "other hosts reach client ports only over TLS"},
+	{name: checkup.Certificates, okSummary: "no certificate is unusable or near its expiry"},
+	{name: checkup.Handshakes, okSummary: "no TLS handshake has failed in the last minute"},
+	{name: checkup.Callers, okSummary: "none is refused; proxies, limits and plans are known"},
 }
 
 // A diagnosis is the response to GET /v1/doctor.
@@ -145,7 +120,7 @@ func (o *reportCollector) doctor(w http.ResponseWriter, r *http.Request) {
 
 	// The overview's warnings about incomplete usage reports ("gaps") did not wait for current data from the other
 	// nodes, so replace them with those that did.
-	advice := adviser(slices.DeleteFunc(slices.Clone(latest.Advice), func(a Advice) bool { return a.Check == checkGaps }))
+	advice := adviser(slices.DeleteFunc(slices.Clone(latest.Advice), func(a Advice) bool { return a.Check == checkup.Gaps }))
 	advice = append(advice, gaps...)
 	unreported := advice.onChecklist(latest, setups)
 	advice.addFindings(checkup.OfOperatorClock(latest.Node, ahead, len(setups) > 1 || latest.Redis))
@@ -156,7 +131,7 @@ func (o *reportCollector) doctor(w http.ResponseWriter, r *http.Request) {
 		if result.Status == statusFailed && slices.Contains(ignored, c.name) {
 			result.Status = statusIgnored
 		}
-		if c.name == checkCertificates && result.Status == statusOK && !latest.doctorFacts.firstExpiry.IsZero() {
+		if c.name == checkup.Certificates && result.Status == statusOK && !latest.doctorFacts.firstExpiry.IsZero() {
 			result.Summary = "the first expires at " + latest.doctorFacts.firstExpiry.UTC().Format(time.RFC3339)
 		}
 		d.OK = d.OK && result.Status != statusFailed
@@ -250,19 +225,18 @@ func (a *adviser) onChecklist(latest *timedOverview, all checkup.Setups) (unrepo
 		case isCurrent && hasSetup:
 			continue
 		case isCurrent:
-			a.add(checkMembers, levelOK, "Try again. If it persists, check its log and load.", "%s has not reported its settings.", n.ID)
+			a.add(checkup.Members, levelOK, "Try again. If it persists, check its log and load.", "%s has not reported its settings.", n.ID)
 		case n.Told: // it has sent a report, but of an older release; onNode and onVersions cover nodes that sent none
 			old = append(old, n.ID)
 		}
 		unreported = append(unreported, n.ID)
 	}
 	if len(old) > 0 {
-		a.add(checkVersions, levelOK, finishUpgrade, "The version on %s is too old to report its settings, certificates and handshakes.",
+		a.add(checkup.Versions, levelOK, finishUpgrade, "The version on %s is too old to report its settings, certificates and handshakes.",
 			strings.Join(old, ", "))
 	}
 	a.onSize(all, live, len(latest.Nodes))
 	a.addFindings(checkup.OfSetups(all, latest.Redis))
-	a.onProtection(all)
 	return unreported
 }
 
@@ -275,31 +249,12 @@ func (a *adviser) onSize(all checkup.Setups, live, listed int) {
 	}
 	switch {
 	case listed < seeds:
-		a.add(checkSize, levelWarning, "Start the missing nodes, or remove their addresses from --join.",
+		a.add(checkup.Size, levelWarning, "Start the missing nodes, or remove their addresses from --join.",
 			"--join names %d nodes, but the cluster has only %d.", seeds, listed)
 	case live == 1:
-		a.add(checkSize, levelOK, "For production, run at least three nodes.", "There is only one node, so checks fail while it restarts.")
+		a.add(checkup.Size, levelOK, "For production, run at least three nodes.", "There is only one node, so checks fail while it restarts.")
 	case live == 2:
-		a.add(checkSize, levelOK, "For production, run at least three nodes.", "There are only two nodes, "+
+		a.add(checkup.Size, levelOK, "For production, run at least three nodes.", "There are only two nodes, "+
 			"so buckets have no replica while one of them restarts.")
-	}
-}
-
-// onProtection recommends --protect-usage, and warns if only some nodes have it. A node of an earlier release cannot have
-// it, and must not stop a rolling upgrade.
-func (a *adviser) onProtection(all checkup.Setups) {
-	with := all.Where(func(s checkup.Setup) bool { return s.ProtectUsage != nil && *s.ProtectUsage })
-	without := all.Where(func(s checkup.Setup) bool { return s.ProtectUsage != nil && !*s.ProtectUsage })
-	older := all.Where(func(s checkup.Setup) bool { return s.ProtectUsage == nil })
-	billing := all.Where(func(s checkup.Setup) bool { return s.Bills })
-	switch {
-	case with != "" && without != "":
-		a.add(checkProtection, levelWarning, "Give all nodes the same setting. During that rolling restart, use --ignore protect-usage.",
-			"--protect-usage is set on %s, but not on %s, where an edit or a reset can still erase billed usage.", with, without)
-	case with != "" && older != "":
-		a.add(checkProtection, levelOK, finishUpgrade,
-			"The version on %s is too old for --protect-usage, so an edit or a reset there can still erase billed usage.", older)
-	case with == "" && billing != "":
-		a.add(checkProtection, levelOK, "Start every node with --protect-usage.", "A wrong limits file, an edit or a reset can erase billed usage.")
 	}
 }

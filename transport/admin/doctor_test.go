@@ -150,7 +150,7 @@ func TestDoctor(t *testing.T) {
 			if strings.Join(failed, ",") != c.failed || sick.OK != (c.failed == "") || !strings.Contains(fmt.Sprint(sick), c.text) {
 				t.Errorf("%q have failed, want %q with %q: %+v", failed, c.failed, c.text, sick)
 			}
-			if unknown := sick.checksWith(statusUnknown); slices.Contains(unknown, checkCertificates) != c.unknown {
+			if unknown := sick.checksWith(statusUnknown); slices.Contains(unknown, checkup.Certificates) != c.unknown {
 				t.Errorf("%q are unknown", unknown)
 			}
 			read(t, h, "/v1/doctor?ignore="+c.failed, &excused)

@@ -2,10 +2,12 @@ package embedded
 
 import (
 	"context"
+	"log/slog"
 	"slices"
 	"time"
 
 	"github.com/tokenring/tokenring/node/members"
+	"github.com/tokenring/tokenring/node/report"
 	"github.com/tokenring/tokenring/transport/internal/checkup"
 )
 
@@ -16,6 +18,7 @@ const settledSeconds = 3
 // logFindings logs each finding about the cluster once, until ctx is done. Config.AcceptPlain is meant to be temporary, so with
 // it the findings about the settings are repeated every hour.
 func (n *Node) logFindings(ctx context.Context) {
+	remind := n.config.certificateReminder(n.log)
 	var seconds map[checkup.Finding]int
 	tick, hourly := time.Tick(time.Second), time.Tick(time.Hour)
 	for {
@@ -27,6 +30,7 @@ func (n *Node) logFindings(ctx context.Context) {
 				n.setupFindings().Log(n.log)
 			}
 		case <-tick:
+			remind()
 			before := seconds
 			seconds = map[checkup.Finding]int{}
 			for _, f := range n.clusterFindings() {
@@ -39,6 +43,19 @@ func (n *Node) logFindings(ctx context.Context) {
 					checkup.Findings{f}.Log(n.log)
 				}
 			}
+		}
+	}
+}
+
+// certificateReminder returns a function for regular calls. It logs the findings about expiry when they change, and once a day.
+func (c *Config) certificateReminder(log *slog.Logger) func() {
+	var logged checkup.Findings
+	var loggedAt time.Time
+	return func() {
+		found := checkup.OfCertificates(map[string][]report.Certificate{c.ID: c.certificates()})
+		if !slices.Equal(found, logged) || time.Since(loggedAt) >= 24*time.Hour {
+			found.Log(log)
+			logged, loggedAt = found, time.Now()
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/tokenring/tokenring/node/replication"
 	"github.com/tokenring/tokenring/node/usage"
 	"github.com/tokenring/tokenring/transport/embedded/internal/volatile"
+	"github.com/tokenring/tokenring/transport/internal/checkup"
 )
 
 // billingTimeout bounds each lookup of billed usage at startup, in Redis and at the seeds. A node that reaches none starts
@@ -106,7 +107,7 @@ func (n *Node) recommendProtection(set *limits.Set) {
 	for name, l := range volatile.LimitsOf(set) {
 		if l.Billing().Keep > 0 {
 			n.recommended.Do(func() {
-				n.config.Logger.Info("a wrong edit or limits file can erase billed usage: set --protect-usage on all nodes", "limit", name)
+				checkup.OfUnprotectedUsage().Log(n.config.Logger, "limit", name)
 			})
 			return
 		}

@@ -8,7 +8,7 @@ import (
 	"log/slog"
 )
 
-// The checks of tokenring doctor to which these rules belong.
+// The checks of tokenring doctor. Scripts pass their names to --ignore, so these never change.
 const (
 	Size         = "cluster-size"
 	MinNodes     = "min-nodes"
@@ -22,6 +22,15 @@ const (
 	ClientTLS    = "client-tls"
 	Certificates = "certificates"
 	Callers      = "callers"
+	Members      = "members"
+	Dead         = "dead-members"
+	Versions     = "versions"
+	Replication  = "replication"
+	Links        = "links"
+	Degraded     = "degraded"
+	Gaps         = "gaps"
+	Protection   = "protect-usage"
+	Handshakes   = "handshakes"
 )
 
 // A Level says how a finding is shown.
@@ -33,6 +42,7 @@ const (
 	Doubt                // it may be intended: doctor notes it, and the log warns
 	Default              // a default that is unfit for production: doctor fails, and the log informs
 	Hint                 // doctor notes it, and the log informs
+	Outage               // doctor fails, and the log has an error
 )
 
 // A Finding is a problem with its remedy.
@@ -43,7 +53,7 @@ type Finding struct {
 }
 
 // NeedsAction reports whether the finding fails its check.
-func (f Finding) NeedsAction() bool { return f.Level == Fault || f.Level == Default }
+func (f Finding) NeedsAction() bool { return f.Level != Doubt && f.Level != Hint }
 
 // Findings are the result of a rule.
 type Findings []Finding
@@ -56,8 +66,12 @@ func (found *Findings) add(check string, level Level, do, format string, args ..
 func (found Findings) Log(log *slog.Logger, attrs ...any) {
 	for _, f := range found {
 		level := slog.LevelInfo
-		if f.Level == Fault || f.Level == Doubt {
+		switch f.Level {
+		case Outage:
+			level = slog.LevelError
+		case Fault, Doubt:
 			level = slog.LevelWarn
+		case Default, Hint:
 		}
 		log.With(attrs...).Log(context.Background(), level, f.Text, "check", f.Check, "remedy", f.Do)
 	}

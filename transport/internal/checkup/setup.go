@@ -42,6 +42,7 @@ func OfSetups(all Setups, redis bool) (found Findings) {
 	found.onSecurity(all)
 	found.onCredentials(all)
 	found.onData(all, redis)
+	found.onProtection(all)
 	found.onRedis(all, redis)
 	for _, s := range all {
 		for _, warning := range s.Reply.Warnings {
@@ -148,4 +149,29 @@ func (found *Findings) onRedis(all Setups, isBackend bool) {
 		found.add(Size, Doubt, "Set --join, unless this is the only node.",
 			"Redis has only the usage, so nodes that share it without --join do not share bans, grants, edits of limits or events.")
 	}
+}
+
+// onProtection recommends --protect-usage, and warns if only some nodes have it. A node of an earlier release cannot have
+// it, and must not stop a rolling upgrade.
+func (found *Findings) onProtection(all Setups) {
+	with := all.Where(func(s Setup) bool { return s.ProtectUsage != nil && *s.ProtectUsage })
+	without := all.Where(func(s Setup) bool { return s.ProtectUsage != nil && !*s.ProtectUsage })
+	older := all.Where(func(s Setup) bool { return s.ProtectUsage == nil })
+	billing := all.Where(func(s Setup) bool { return s.Bills })
+	switch {
+	case with != "" && without != "":
+		found.add(Protection, Fault, "Give all nodes the same setting. During that rolling restart, use --ignore protect-usage.",
+			"--protect-usage is set on %s, but not on %s, where an edit or a reset can still erase billed usage.", with, without)
+	case with != "" && older != "":
+		found.add(Protection, Hint, "Finish the upgrade.",
+			"The version on %s is too old for --protect-usage, so an edit or a reset there can still erase billed usage.", older)
+	case with == "" && billing != "":
+		*found = append(*found, OfUnprotectedUsage()...)
+	}
+}
+
+// OfUnprotectedUsage describes a billed quota without --protect-usage.
+func OfUnprotectedUsage() (found Findings) {
+	found.add(Protection, Hint, "Start every node with --protect-usage.", "A wrong limits file, an edit or a reset can erase billed usage.")
+	return found
 }

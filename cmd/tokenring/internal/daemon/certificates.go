@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -51,30 +50,9 @@ func (c *certificates) watch(shownTo string, log *slog.Logger) *watcher {
 	for _, f := range c.files {
 		paths = append(paths, f.value)
 	}
-	w := watchSecrets("certificates", paths, c.sum, log,
+	return watchSecrets("certificates", paths, c.sum, log,
 		func(data [][]byte) error { return c.nameFile(c.Replace(data...)) },
 		func() []any { return []any{"for", shownTo, "until", c.Expires()} })
-	w.onLook = c.remind(shownTo, log)
-	return w
-}
-
-// remind returns a function for regular calls. It logs once a day that a certificate is about to expire or
-// has expired, and at once when it expires.
-func (c *certificates) remind(shownTo string, log *slog.Logger) func() {
-	var logged time.Time // when the last line was logged
-	var late bool        // it said that the certificate has expired
-	return func() {
-		now, until := time.Now(), c.Expires()
-		if !c.Ending() || now.Sub(logged) < 24*time.Hour && late == now.After(until) {
-			return
-		}
-		logged, late = now, now.After(until)
-		if late {
-			log.Error("a certificate has expired: connections fail until you replace its file", "for", shownTo, "until", until)
-			return
-		}
-		log.Warn("a certificate expires soon: replace its file with a renewed one, which the node loads without a restart", "for", shownTo, "until", until)
-	}
 }
 
 // register registers a metric with the time at which the certificate expires.

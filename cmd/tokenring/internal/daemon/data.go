@@ -36,7 +36,7 @@ func (s *Settings) chooseData(all values) {
 
 func (s *Settings) owner() datadir.Owner { return datadir.Owner{Cluster: s.Cluster, ID: s.ID} }
 
-func (s *Settings) warnOfUnusedData(log *slog.Logger) {
+func (s *Settings) warnOfUnusedData(log warner) {
 	if s.unusedData.value != "" {
 		log.Error("the configured data directory is not in use yet, since the state of this node is in the default one: "+
 			"stop the node, move all files to the configured directory, and start it again. The service's user must own that "+

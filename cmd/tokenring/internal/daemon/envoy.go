@@ -125,7 +125,7 @@ func (s *Settings) loadEnvoy(all values) error {
 }
 
 // warnOfRules warns of probable mistakes, and if there are no rules, since then Envoy lets every request pass.
-func warnOfRules(set *rules.Set, from string, log *slog.Logger) {
+func warnOfRules(set *rules.Set, from string, log warner) {
 	for _, w := range set.Warnings() {
 		log.Warn("Envoy rules: " + w.Error())
 	}
@@ -137,13 +137,14 @@ func warnOfRules(set *rules.Set, from string, log *slog.Logger) {
 
 // A rulesReader applies new rules for Envoy.
 type rulesReader struct {
-	from    string // a path or a server, for the log
-	merge   bool
-	waits   bool // there are no rules yet
-	apply   func(*rules.Set)
-	data    *datadir.Dir // keeps the last valid files; may be nil
-	reloads *reloadCounter
-	log     *slog.Logger
+	from     string // a path or a server, for the log
+	merge    bool
+	waits    bool // there are no rules yet
+	apply    func(*rules.Set)
+	data     *datadir.Dir // keeps the last valid files; may be nil
+	reloads  *reloadCounter
+	standing *standingWarnings
+	log      *slog.Logger
 }
 
 // useRules gives the service its first rules. It returns the watcher of their files, which is not started yet. With
@@ -153,7 +154,7 @@ func (s *Settings) useRules(service *envoy.Service, data *datadir.Dir, metrics p
 		return nil
 	}
 	r := &rulesReader{
-		from: s.EnvoyConfig, merge: s.MergeDomains, waits: s.rules == nil, apply: service.SetRules, data: data, log: log,
+		from: s.EnvoyConfig, merge: s.MergeDomains, waits: s.rules == nil, apply: service.SetRules, data: data, log: log, standing: s.standing,
 		reloads: countReloads(metrics, "tokenring_envoy_reloads_total",
 			"Reloads of the rules for Envoy, by result (success, error)."),
 	}
@@ -208,7 +209,7 @@ func (r *rulesReader) refuse(err error) {
 func (r *rulesReader) use(set *rules.Set) {
 	r.reloads.succeed()
 	r.log.Info("Envoy rules loaded", "from", r.from)
-	warnOfRules(set, r.from, r.log)
+	r.standing.set("Envoy rules", r.log, func(log warner) { warnOfRules(set, r.from, log) })
 	r.waits = false
 	r.apply(set)
 }

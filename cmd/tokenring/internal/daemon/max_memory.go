@@ -54,17 +54,18 @@ const cgroupEvery = 2 * time.Second
 // A memoryBound derives the node's bound and the settings of the Go runtime from --max-memory and the cgroup. One goroutine
 // uses it at a time.
 type memoryBound struct {
-	bytes   int64 // 0 for none
-	given   bool  // by --max-memory, so the cgroup does not change it
-	cgroup  int64 // 0 for none
-	ceiling int64 // GOMEMLIMIT, which stays if it is lower
-	ballast ballast
-	log     *slog.Logger
+	bytes    int64 // 0 for none
+	given    bool  // by --max-memory, so the cgroup does not change it
+	cgroup   int64 // 0 for none
+	ceiling  int64 // GOMEMLIMIT, which stays if it is lower
+	ballast  ballast
+	standing *standingWarnings
+	log      *slog.Logger
 }
 
 // limitMemory takes MaxMemory from the cgroup unless it was given, and sets Go's memory limit by it.
 func (s *Settings) limitMemory(log *slog.Logger) *memoryBound {
-	b := &memoryBound{bytes: s.MaxMemory, given: s.memoryGiven, ceiling: debug.SetMemoryLimit(-1), log: log}
+	b := &memoryBound{bytes: s.MaxMemory, given: s.memoryGiven, ceiling: debug.SetMemoryLimit(-1), log: log, standing: s.standing}
 	cgroup, err := cgroupLimit()
 	if err != nil && !b.given {
 		log.Info("the memory limit of the cgroup cannot be read: set --max-memory if there is one", "error", err)
@@ -93,10 +94,13 @@ func (b *memoryBound) setCgroup(bytes int64) {
 	default:
 		b.bytes = max(bytes, embedded.MinMemory)
 	}
-	if bytes > 0 && b.bytes > bytes {
-		b.log.Warn("--max-memory is above the limit of the container or cgroup, so the node may be killed before it evicts",
-			"max-memory", sizeText(b.bytes), "cgroup", sizeText(bytes))
-	}
+	bound := b.bytes
+	b.standing.set("--max-memory", b.log, func(log warner) {
+		if bytes > 0 && bound > bytes {
+			log.Warn("--max-memory is above the limit of the container or cgroup, so the node may be killed before it evicts",
+				"max-memory", sizeText(bound), "cgroup", sizeText(bytes))
+		}
+	})
 }
 
 func (b *memoryBound) tuneRuntime() {

@@ -7,7 +7,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"net"
 	"path/filepath"
@@ -34,7 +33,8 @@ func loadAndServeReference(ctx context.Context, p Process) error {
 	}
 	log := s.logger(p.Stderr)
 	captureLibraries(log)
-	r.warn(&s, log)
+	s.standing = &standingWarnings{}
+	s.standing.set("variables", log, func(log warner) { r.warn(&s, log) })
 	s.admitPodNetworks(log)
 	if s.EnvoyConfig == "" {
 		if s.client, err = r.newRulesClient(log); err != nil {
@@ -162,7 +162,7 @@ func checkName(cert *x509.Certificate, name string) error {
 }
 
 // warn logs what differs from envoyproxy/ratelimit.
-func (r *reference) warn(s *Settings, log *slog.Logger) {
+func (r *reference) warn(s *Settings, log warner) {
 	if len(r.ignored) > 0 {
 		log.Warn("variables were ignored, since they have no effect here", "variables", strings.Join(r.ignored, ","))
 	}

@@ -76,9 +76,11 @@ func (s *Settings) reviewSettings(log *slog.Logger) error {
 	if err := new(Settings).checkStart(now.withoutFallbacks(), s.hostname); err != nil {
 		return err
 	}
-	if changed := s.given.changedIn(now); len(changed) > 0 {
-		log.Warn("changed settings need a restart", "settings", strings.Join(changed, ","))
-	}
+	s.standing.set("settings file", log, func(log warner) {
+		if changed := s.given.changedIn(now); len(changed) > 0 {
+			log.Warn("changed settings need a restart", "settings", strings.Join(changed, ","))
+		}
+	})
 	warnOfOverrides(overridesIn(now), log)
 	return nil
 }

@@ -54,9 +54,12 @@ func loadAndServe(ctx context.Context, flags *pflag.FlagSet, marker string, p Pr
 	}
 	log := s.logger(p.Stderr)
 	captureLibraries(log)
+	s.standing = &standingWarnings{}
 	if marker != "" && s.Envoy == nil {
-		log.Warn("a variable of envoyproxy/ratelimit is set, but Envoy's rate limit service is off, "+
-			"so Envoys fail open: run /bin/ratelimit or tokenring ratelimit, or add --envoy-config", "variable", marker)
+		s.standing.set("variables", log, func(log warner) {
+			log.Warn("a variable of envoyproxy/ratelimit is set, but Envoy's rate limit service is off, "+
+				"so Envoys fail open: run /bin/ratelimit or tokenring ratelimit, or add --envoy-config", "variable", marker)
+		})
 	}
 	return serve(ctx, s, p, log)
 }
@@ -83,7 +86,7 @@ func serve(ctx context.Context, s Settings, p Process, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	c.Warnings = s.warnings
+	c.Warnings = s.standing.list
 	c.TracerProvider = tracing.Provider()
 	if c.Data != nil {
 		defer c.Data.Close()
@@ -100,10 +103,10 @@ func serve(ctx context.Context, s Settings, p Process, log *slog.Logger) error {
 	} else if err != nil {
 		err = fmt.Errorf("--gossip: %w", err)
 	} else {
+		s.warn(log) // before a reload can replace its warnings
 		for _, w := range watchers {
 			w.Start()
 		}
-		s.warn(log)
 		log.Info("started", "version", c.Version, "http", listenAddrs(c.Ports.HTTP), "grpc", listenAddrs(c.Ports.GRPC),
 			"resp", listenAddrs(c.Ports.RESP), "admin", listenAddrs(c.Ports.Admin), "peer", listenAddrs(c.Ports.Peer), "gossip", n.GossipAddr(),
 			"backend", s.Backend, "resp-placement", s.RESPPlacement, "max-memory", sizeText(s.MaxMemory), "secure", s.securedPorts())
@@ -138,8 +141,10 @@ func (s *Settings) config(log *slog.Logger) (embedded.Config, error) {
 	// them, the others would take this node for dead.
 	c.MaxConns = min(c.MaxConns, openFiles()/4*3)
 	if c.MaxConns < s.MaxConns && s.MaxConns != nodeDefaults.MaxConns {
-		log.Warn("--max-conns is reduced to three quarters of the limit of open files: raise that with ulimit -n, "+
-			"or with LimitNOFILE= under systemd", "max-conns", s.MaxConns, "in_use", c.MaxConns)
+		s.standing.set("--max-conns", log, func(log warner) {
+			log.Warn("--max-conns is reduced to three quarters of the limit of open files: raise that with ulimit -n, "+
+				"or with LimitNOFILE= under systemd", "max-conns", s.MaxConns, "in_use", c.MaxConns)
+		})
 	}
 	if err := s.listen(&c.Ports); err != nil {
 		return c, errors.Join(err, c.Ports.Close())

@@ -54,9 +54,10 @@ type Settings struct {
 	GRPCSocket   string            // path of a Unix socket that takes the place of GRPC; "" for none
 	portNames    map[string]string // how errors name ports, by flag; nil for the flags themselves
 
-	memoryGiven  bool     // MaxMemory was set, so the limit of the cgroup does not count
-	withoutValue []string // flags and variables that were given, but empty
-	unusedData   given    // the setting data, if the node stays in DefaultData
+	memoryGiven  bool              // MaxMemory was set, so the limit of the cgroup does not count
+	standing     *standingWarnings // nil unless the node runs
+	withoutValue []string          // flags and variables that were given, but empty
+	unusedData   given             // the setting data, if the node stays in DefaultData
 
 	// Only a node that starts has the next ones.
 	given                       values

@@ -2,37 +2,22 @@ package daemon
 
 import (
 	"fmt"
-	"io"
 	"log/slog"
 	"net/netip"
 	"strings"
 
 	"github.com/tokenring/tokenring/input"
 	"github.com/tokenring/tokenring/node/limits"
-	"github.com/tokenring/tokenring/node/report"
 )
 
 // warn logs settings that are valid, but insecure or probably a mistake. Package embedded logs those that do
 // not depend on flags and files.
 func (s *Settings) warn(log *slog.Logger) {
-	s.warnOfSettings(log)
-	warnOfLimits(s.Limits, s.LimitsFile, log)
+	s.standing.set("settings", log, s.warnOfSettings)
+	s.standing.setLimits(s.Limits, s.LimitsFile, log)
 }
 
-// warnings returns what warnOfSettings would log now, for tokenring doctor.
-func (s *Settings) warnings() (all []string) {
-	var lines report.Events
-	s.warnOfSettings(slog.New(lines.Handler(slog.NewTextHandler(io.Discard, nil))))
-	for _, line := range lines.List() {
-		if line.About != "" {
-			line.Text += " (" + line.About + ")"
-		}
-		all = append(all, line.Text)
-	}
-	return all
-}
-
-func (s *Settings) warnOfSettings(log *slog.Logger) {
+func (s *Settings) warnOfSettings(log warner) {
 	if len(s.withoutValue) > 0 {
 		log.Warn("settings were given without a value: set the variables that they come from, or leave the settings out",
 			"settings", strings.Join(s.withoutValue, ","))
@@ -44,10 +29,9 @@ func (s *Settings) warnOfSettings(log *slog.Logger) {
 	s.warnOfNetworks(log)
 }
 
-func warnOfOverrides(all []override, log *slog.Logger) {
+func warnOfOverrides(all []override, log warner) {
 	for _, o := range all {
 		if o.name == "default-data" { // a file may name it for hosts without the unit
-			log.Debug("a default of the settings file is replaced", "field", o.field, "overridden_by", o.by)
 			continue
 		}
 		log.Warn("a field of the settings file is ignored, since a flag or a variable has another value: remove one of the two",
@@ -56,7 +40,7 @@ func warnOfOverrides(all []override, log *slog.Logger) {
 }
 
 // warnOfAnonymous warns that clients need no token, if the tokens file does not say whether they do.
-func (s *Settings) warnOfAnonymous(log *slog.Logger) {
+func (s *Settings) warnOfAnonymous(log warner) {
 	if s.Tokens != nil && s.Tokens.AnonymousUnsaid() && s.Tokens.Anonymous() {
 		log.Warn("clients without a token may send checks, since the tokens file does not forbid it: "+
 			"add a line anonymous: true or anonymous: false", "file", s.TokensFile)
@@ -64,7 +48,7 @@ func (s *Settings) warnOfAnonymous(log *slog.Logger) {
 }
 
 // warnOfReaders warns of files with secrets that all users of this machine can read or change.
-func (s *Settings) warnOfReaders(log *slog.Logger) {
+func (s *Settings) warnOfReaders(log warner) {
 	for _, path := range []string{s.GossipKeys, s.PeerKey, s.TLSKey, s.TokensFile} {
 		if path != "" && isOpenToAll(path) {
 			log.Warn("all users of this machine can read or change a file with secrets: run chmod o-rwx on it", "file", path)
@@ -73,7 +57,7 @@ func (s *Settings) warnOfReaders(log *slog.Logger) {
 }
 
 // warnOfNetworks warns of trusted networks that may be meant as single addresses.
-func (s *Settings) warnOfNetworks(log *slog.Logger) {
+func (s *Settings) warnOfNetworks(log warner) {
 	for _, list := range []struct {
 		flag     string
 		networks []netip.Prefix
@@ -86,9 +70,12 @@ func (s *Settings) warnOfNetworks(log *slog.Logger) {
 	}
 }
 
-// warnOfLimits warns of settings in a limits file that are valid, but probably a mistake.
-func warnOfLimits(set *limits.Set, file string, log *slog.Logger) {
-	for _, w := range set.Warnings() {
-		log.Warn("limits file: "+w.Message, "file", fmt.Sprintf("%s:%d", file, w.Line), "field", w.Field)
-	}
+// setLimits warns of settings in a limits file that are valid, but probably a mistake.
+func (s *standingWarnings) setLimits(set *limits.Set, file string, log *slog.Logger) {
+	all := set.Warnings()
+	s.set("limits file", log, func(log warner) {
+		for _, w := range all {
+			log.Warn("limits file: "+w.Message, "file", fmt.Sprintf("%s:%d", file, w.Line), "field", w.Field)
+		}
+	})
 }

@@ -201,7 +201,7 @@ func (s *Settings) watchers(r *limits.Registry, metrics prometheus.Registerer, l
 	reloads := newReloads(metrics)
 	reportRefusal(metrics, "limits", func() bool { return reloads.refused.Load() || r.Refusal() != nil })
 	if s.LimitsFile != "" {
-		f := &limitsReader{path: s.LimitsFile, parse: s.parseLimits, apply: r.TryReload, current: r.Set, reloads: reloads, log: log}
+		f := &limitsReader{path: s.LimitsFile, parse: s.parseLimits, apply: r.TryReload, current: r.Set, reloads: reloads, log: log, standing: s.standing}
 		w := f.watch(s.limitsSum)
 		if s.limitsRefusal != nil {
 			f.applied = nil
@@ -253,12 +253,13 @@ func watchSecrets(what string, paths []string, sum [sha256.Size]byte, log *slog.
 
 // A limitsReader applies the limits file when it has changed.
 type limitsReader struct {
-	path    string
-	parse   func([]byte) (*limits.Set, error)
-	apply   func(*limits.Set) error
-	reloads *reloadCounter
-	log     *slog.Logger
-	applied []byte // the contents that were read last without a fault
+	path     string
+	parse    func([]byte) (*limits.Set, error)
+	apply    func(*limits.Set) error
+	reloads  *reloadCounter
+	log      *slog.Logger
+	standing *standingWarnings
+	applied  []byte // the contents that were read last without a fault
 
 	current func() *limits.Set
 	// obstacle is the limit for whose billed usage the file is refused, as it was then, or nil. A command that discards the usage
@@ -349,5 +350,5 @@ func (f *limitsReader) reload(data []byte) {
 	f.awaitDiscard(nil)
 	f.reloads.succeed()
 	f.log.Info("limits file read again", "file", f.path)
-	warnOfLimits(set, f.path, f.log)
+	f.standing.setLimits(set, f.path, f.log)
 }
