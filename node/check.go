@@ -31,7 +31,7 @@ type Check struct {
 	// allowed, and as one that would have been denied.
 	Unenforced bool
 	// Charge takes the tokens even if the bucket has too few, since they were already spent. The check is denied if that
-	// overdraws the bucket.
+	// overdraws the bucket. With a negative Cost, it is a refund that also counts while reservations wait, and is never denied.
 	Charge bool
 	// Joint links this check to the next one in the call, to form a multi-limit check. Either all of its parts are
 	// allowed, or nothing is taken for any of them, and they all get the same answer. The parts must have different

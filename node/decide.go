@@ -332,7 +332,7 @@ func answerWithoutBucket(a *Answer, c *Check, rule *limits.Rule) bool {
 func (n *Node) fillTake(t *bucket.Take, c *Check, rule *limits.Rule, choice limits.Choice, isHidden bool) {
 	t.Cost = c.Cost
 	t.DryCost = c.DryCost
-	t.Charge = c.Charge
+	t.Charge = c.Charge && (c.Cost >= 0 || rule.Limit.Options().MaxWait > 0) // without reservations, a negative charge is a plain refund
 	t.Replace = c.Bucket != ""
 	t.Period = c.Period
 	t.AnchorDay = uint8(c.AnchorDay)
@@ -503,6 +503,9 @@ func (n *Node) finishGroup(ctx context.Context, b *batch, g *group) {
 // attempt.
 func (g *group) writeAnswer(i int, a *Answer, nodeID string) {
 	t, o := &g.takes[i], &g.outs[i]
+	if t.Op() == bucket.OpRefund { // a store denies a negative charge that leaves a debt
+		o.Allowed, o.RetryAfter = true, 0
+	}
 	a.Decision = o.Decision
 	a.Usage = o.Usage
 	a.Customer = o.Customer

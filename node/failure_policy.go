@@ -228,6 +228,7 @@ func (n *Node) decideInRedis(ctx context.Context, all []undecidedTake, deadline 
 // later.
 func (n *Node) writeVerdict(u *undecidedTake, d fallback.Decision, v fallback.Verdict, wait time.Duration) {
 	a := u.answer
+	v.Allowed = v.Allowed || u.Op == bucket.OpRefund // as in writeAnswer
 	a.Allowed = v.Allowed
 	a.undoPurpose = d.Undo(v)
 	if v.Allowed {

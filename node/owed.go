@@ -189,7 +189,7 @@ func (n *Node) sendDebtGroup(ctx context.Context, g *group, due []debts.Debt, ch
 	for from := 0; from < end; from += chunkSize {
 		to := min(from+chunkSize, end)
 		for j := from; j < to; j++ {
-			g.takes[j].Age = time.Since(due[g.positions[j]].OwedAt)
+			g.takes[j].Age = max(time.Since(due[g.positions[j]].OwedAt), 1) // with 0, a refund would pass for a negative charge
 		}
 		n.send(ctx, n.config.Budget, &group{to: g.to, takes: g.takes[from:to], outs: g.outs[from:to]})
 		// Stop if the receiver is full or slow. More chunks would delay clients' checks, or end without a response too.

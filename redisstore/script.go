@@ -182,7 +182,7 @@ func (s *Store) scriptArgs(t *bucket.Take, now time.Time) ([]any, error) {
 	}
 	if more {
 		id, age := idArgs(t)
-		args = append(args, t.Since/int64(time.Microsecond), id, age, t.Age.Microseconds())
+		args = append(args, t.Since/int64(time.Microsecond), id, age, ceilMicros(t.Age))
 	}
 	if extended {
 		args = append(args, options, "") // job.setDeadline fills in the second

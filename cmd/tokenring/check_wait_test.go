@@ -31,6 +31,7 @@ func TestCheckWithDryRunsWindowsAndLocks(t *testing.T) {
 		{"login k", 1, "denied, locked out, 0 of 2 left, again THEN (limit login, node a)", ""},
 		{"login k --cost 0", 0, "allowed, locked out, 0 of 2 left, full THEN (limit login, node a)", ""},
 		{"login k --charge", 0, "charged, locked out, 0 of 2 left, again THEN (limit login, node a)", ""},
+		{"login k --charge --cost -1", 0, "charged, locked out, 0 of 2 left, full THEN (limit login, node a)", ""},
 		{"fixed,login k --costs 1,1 --dry-run", 1, "would be denied, locked out, 0 of 2 left, again THEN (limit login, node a)\n" +
 			"  fixed: would be allowed, 1 of 1 left\n  login: would be denied, locked out, 0 of 2 left, again THEN", ""},
 		{"k --window 1/15m", 0, "allowed, 0 of 1 left, full THEN (limit inline, node a)", ""},

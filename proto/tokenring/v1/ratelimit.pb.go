@@ -102,7 +102,8 @@ type CheckRequest struct {
 	// Who is being limited by each of limits, one for each, in place of key.
 	Keys []string `protobuf:"bytes,8,rep,name=keys,proto3" json:"keys,omitempty"`
 	// The tokens were already spent: they are taken even if the bucket has fewer. It then owes
-	// tokens, a rate at most its burst, and denies until they have come back.
+	// tokens, a rate at most its burst, and denies until they have come back. With a negative cost,
+	// it refunds the unused part of an estimate, even while reservations wait.
 	Charge bool `protobuf:"varint,9,opt,name=charge,proto3" json:"charge,omitempty"`
 	// An inline limit of another kind, in place of rate and burst. Either so many tokens in each
 	// period, such as 10000/day, with the time zone of the day, such as Europe/Berlin.
@@ -122,8 +123,8 @@ type CheckRequest struct {
 	// anchor_day. Only trusted callers may send one.
 	AnchorDay *int64 `protobuf:"varint,16,opt,name=anchor_day,json=anchorDay,proto3,oneof" json:"anchor_day,omitempty"`
 	// Tokens to take from each of limits, one for each, in place of cost. Positive and negative
-	// costs cannot be mixed. cost may be 0 beside it: a node that is too old for costs then takes
-	// nothing, and its response has no results.
+	// costs can be mixed only with charge. cost may be 0 beside it: a node that is too old for costs
+	// then takes nothing, and its response has no results.
 	Costs []int64 `protobuf:"varint,17,rep,packed,name=costs,proto3" json:"costs,omitempty"`
 	// An inline sliding window, in place of rate and burst: at most so many hits in any interval of
 	// a length, such as 5/15m.

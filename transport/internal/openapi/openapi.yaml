@@ -86,7 +86,9 @@ paths:
           in: query
           schema: &chargeField
             type: boolean
-            description: Take the cost even if the bucket has fewer tokens. The status is then 200 even if `allowed` is false.
+            description: >-
+              Take the cost even if the bucket has fewer tokens. The status is then 200 even if `allowed` is false.
+              With a negative cost, refund the unused part of an estimate, even while reservations wait.
         - name: max_wait_ms
           in: query
           schema: &maxWaitMsField
@@ -137,7 +139,7 @@ paths:
             items: {type: integer, format: int64, minimum: -1000000000, maximum: 1000000000}
             minItems: 1
             maxItems: 16
-            description: One cost for each of `limits`, in place of `cost`. Positive and negative costs cannot be mixed.
+            description: One cost for each of `limits`, in place of `cost`. Positive and negative costs can be mixed only with `charge`.
         - name: limits
           in: query
           style: form
