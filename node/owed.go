@@ -189,7 +189,11 @@ func (n *Node) sendDebtGroup(ctx context.Context, g *group, due []debts.Debt, ch
 	for from := 0; from < end; from += chunkSize {
 		to := min(from+chunkSize, end)
 		for j := from; j < to; j++ {
-			g.takes[j].Age = max(time.Since(due[g.positions[j]].OwedAt), 1) // with 0, a refund would pass for a negative charge
+			t := &g.takes[j]
+			t.Age = time.Since(due[g.positions[j]].OwedAt)
+			if t.Op() == bucket.OpRefund && !t.Limit.IsQuota() {
+				t.Age = max(t.Age, 1) // or it would pass for a negative charge, if the clock is coarse
+			}
 		}
 		n.send(ctx, n.config.Budget, &group{to: g.to, takes: g.takes[from:to], outs: g.outs[from:to]})
 		// Stop if the receiver is full or slow. More chunks would delay clients' checks, or end without a response too.
