@@ -20,9 +20,42 @@ type outcome struct {
 	lost []int // a node may have applied them
 }
 
-// ask asks the nodes until all checks have an answer or the time is over.
-func (c *Client) ask(ctx context.Context, checks []Check, answers []Answer) (o outcome) {
+// ask asks the nodes until all checks have an answer or the time is over. It repeats the negative charges that an older node
+// has refused as plain refunds.
+func (c *Client) ask(ctx context.Context, checks []Check, answers []Answer) outcome {
 	begin := time.Now()
+	o := c.askOnce(ctx, begin, checks, answers)
+	var places []int
+	var refunds []Check
+	for at := range checks {
+		if !checks[at].Charge || checks[at].sign() >= 0 {
+			continue
+		}
+		if refusal, ok := errors.AsType[*Error](answers[at].Err); ok && refusal.Code == invalidArgument {
+			refund := checks[at]
+			refund.Charge = false
+			places, refunds = append(places, at), append(refunds, refund)
+		}
+	}
+	if len(refunds) == 0 {
+		return o
+	}
+	refunded := make([]Answer, len(refunds))
+	again := c.askOnce(ctx, begin, refunds, refunded)
+	for i, at := range places {
+		answers[at] = refunded[i]
+	}
+	for _, i := range again.open {
+		o.open = append(o.open, places[i])
+	}
+	for _, i := range again.lost {
+		o.lost = append(o.lost, places[i])
+	}
+	return o
+}
+
+// askOnce is ask without that repeat. Its time counts from begin.
+func (c *Client) askOnce(ctx context.Context, begin time.Time, checks []Check, answers []Answer) (o outcome) {
 	open := make([]int, 0, len(checks))
 	var behind []int // refunds that have to follow a charge in the backlog
 	for i := range checks {

@@ -53,7 +53,8 @@
 // # Sharing a vendor's limits
 //
 // [Client.WaitCheck] with Check.Limits and Check.Costs waits for several rates with one reservation, such as a vendor's
-// requests and tokens per minute. All but one of them need a colocate_with that names that one.
+// requests and tokens per minute. All but one of them need a colocate_with that names that one. If a cost is an estimate,
+// [Client.Settle] corrects it after the call.
 //
 // If the vendor responds with 429 all the same, [Client.Pause] stops the key's callers in all processes. The limit needs a
 // max_pause. [Client.RoundTripper] then pauses the key by itself, for as long as the response says.
@@ -382,7 +383,8 @@ func (c *Client) fallBack(checks []Check, answers []Answer, o outcome) error {
 			return fmt.Errorf("ask tokenring: %w", c.troubles())
 		}
 		answers[at] = c.onFailure.answer(check)
-		if check.settles() && !slices.Contains(o.lost, at) {
+		answers[at].lost = slices.Contains(o.lost, at)
+		if check.settles() && !answers[at].lost {
 			c.postpone(c.deferSettlement(*check))
 		}
 	}

@@ -110,9 +110,8 @@ func ExampleClient_Check_llmBudget() {
 	defer stop()
 
 	complete := func(ctx context.Context, customer string, estimate int64, model func() (tokens int64)) error {
-		reserved, err := c.Check(ctx, client.Check{
-			Limits: []string{"api", "llm-tokens", "llm-calls"}, Costs: []int64{1, estimate, 1}, Key: customer,
-		})
+		check := client.Check{Limits: []string{"api", "llm-tokens", "llm-calls"}, Costs: []int64{1, estimate, 1}, Key: customer}
+		reserved, err := c.Check(ctx, check)
 		if err != nil {
 			return err
 		}
@@ -122,16 +121,7 @@ func ExampleClient_Check_llmBudget() {
 		if reserved.Lease != "" {
 			defer c.Release(ctx, reserved.Lease)
 		}
-		settle := client.Check{Limit: "llm-tokens", Key: customer, Cost: model() - estimate}
-		switch {
-		case settle.Cost > 0:
-			settle.Charge = true // the tokens are spent, even beyond the quota
-		case settle.Cost < 0 && !reserved.Results()[1].Degraded: // a degraded reservation may have taken nothing
-			settle.Period = reserved.Period // so that the refund does not go to the next month
-		default:
-			return nil
-		}
-		settled, err := c.Check(ctx, settle)
+		settled, err := c.Settle(ctx, check, reserved, "llm-tokens", model())
 		fmt.Println("used:", settled.Used)
 		return err
 	}

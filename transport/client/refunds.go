@@ -2,8 +2,49 @@ package client
 
 import (
 	"cmp"
+	"context"
+	"fmt"
 	"slices"
 )
+
+// Settle charges or refunds the difference between the cost of an allowed check and the tokens that were used. a is the
+// answer to that check, and limit names one of its limits. Call it once, with 0 if the work has used nothing. The refund
+// counts even while other callers wait. Like any charge, it ignores the end of ctx.
+//
+// If no node has received the check, all that was used is charged. Tokens that may not have been taken are not refunded.
+// Settle returns the answer to the charge or refund, or that of the limit in a if nothing is due.
+func (c *Client) Settle(ctx context.Context, check Check, a Answer, limit string, used int64) (Answer, error) {
+	at := max(slices.Index(check.Limits, limit), 0)
+	parts := check.partsOf(&a)
+	switch {
+	case used < 0:
+		return Answer{}, &Error{invalidArgument, fmt.Sprintf("used: %d is negative: expected the tokens that were used, 0 or more", used)}
+	case !a.Allowed || check.settles() || check.isDryRun() || len(parts) != check.size():
+		return Answer{}, &Error{invalidArgument, "nothing to settle: expected a check that takes tokens, and the answer that has allowed it"}
+	case check.limitAt(at) != cmp.Or(limit, "default"):
+		return Answer{}, &Error{invalidArgument, fmt.Sprintf("limit: the check has no limit %q: expected one of %q", limit, cmp.Or(limitsOf(&check), "default"))}
+	case check.size() > 1 && slices.Contains(check.Limits[at+1:], limit):
+		return Answer{}, &Error{invalidArgument, fmt.Sprintf("limit: the check has several keys for %q: expected a charge for each", limit)}
+	}
+	part, due := parts[at], used-check.costAt(at)
+	if unsent := a.Degraded && a.Node == "" && !a.lost; unsent {
+		due = used
+	}
+	if due == 0 || due < 0 && !part.tookTokens() {
+		return part, nil
+	}
+	settlement := Check{Limit: limit, Key: check.keyAt(at), Cost: due}
+	if check.AnchorDay != 0 && check.size() > 1 { // a billing day needs a limit that has billing days, so the others get a peek
+		settlement = Check{Limits: check.Limits, Key: check.Key, Keys: check.Keys, Costs: make([]int64, check.size())}
+		settlement.Costs[at] = due
+	}
+	settlement.Plan, settlement.AnchorDay = check.Plan, check.AnchorDay
+	if due < 0 {
+		settlement.Period = part.Period
+	}
+	settlement.Charge = settlement.Period == "" // nobody waits for a quota
+	return c.Check(ctx, settlement)
+}
 
 // refund returns the tokens that an allowed check has certainly taken. Its slots stay held.
 func (c *Client) refund(check *Check, a *Answer) {
