@@ -16,8 +16,9 @@ import (
 
 // An outcome has the positions of the checks of a call that no node has decided.
 type outcome struct {
-	open []int // they have no answer
-	lost []int // a node may have applied them
+	open  []int     // they have no answer
+	lost  []int     // a node may have applied them
+	begin time.Time // of the call
 }
 
 // ask asks the nodes until all checks have an answer or the time is over. It repeats the negative charges that an older node
@@ -25,6 +26,7 @@ type outcome struct {
 func (c *Client) ask(ctx context.Context, checks []Check, answers []Answer) outcome {
 	begin := time.Now()
 	o := c.askOnce(ctx, begin, checks, answers)
+	o.begin = begin
 	var places []int
 	var refunds []Check
 	for at := range checks {
@@ -60,8 +62,12 @@ func (c *Client) askOnce(ctx context.Context, begin time.Time, checks []Check, a
 	var behind []int // refunds that have to follow a charge in the backlog
 	for i := range checks {
 		answers[i].Err = checks[i].validate()
+		isHeld := false
+		if answers[i].Err == nil && c.pauses.holds(&checks[i]) {
+			answers[i], isHeld = c.pauses.denial(&checks[i])
+		}
 		switch {
-		case answers[i].Err != nil:
+		case answers[i].Err != nil, isHeld:
 		case !checks[i].kept && c.overtakes(&checks[i]):
 			behind = append(behind, i)
 		default:

@@ -84,7 +84,7 @@
 //     unreachable too, it allows the check unless Config.OnFailure is Deny. With Deny, it denies such a take in
 //     any case, since it may not have been counted.
 //   - A refund is not retried either. Config.OnFailure decides the response.
-//   - A pause is retried, since a repeat is harmless. If no node responds, it fails under every policy.
+//   - A pause is retried, since a repeat is harmless. If no node responds, the client pauses itself under every policy.
 //   - Other checks are retried. That can take tokens of a rate twice until they refill, or a second slot, but never
 //     allows more than the limit. The slot is released if the first response still arrives, and otherwise expires.
 //
@@ -361,6 +361,11 @@ func (c *Client) decide(ctx context.Context, checks []Check, answers []Answer) e
 	if len(o.open) == 0 {
 		return nil
 	}
+	for _, at := range o.open {
+		if check := &checks[at]; check.Pause > 0 {
+			answers[at] = c.pauseAlone(check.clone(), o.begin.Add(check.Pause))
+		}
+	}
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("ask tokenring: %w", err)
 	}
@@ -371,8 +376,7 @@ func (c *Client) decide(ctx context.Context, checks []Check, answers []Answer) e
 func (c *Client) fallBack(checks []Check, answers []Answer, o outcome) error {
 	for _, at := range o.open {
 		check := &checks[at]
-		if check.Pause > 0 { // no policy can stand in for it
-			answers[at] = Answer{Err: &Error{unavailable, "the key may not be paused, since no node has responded: " + c.troubles().Error()}}
+		if check.Pause > 0 { // pauseAlone has decided it
 			continue
 		}
 		if denial, ok := c.recall(check); ok {
@@ -396,9 +400,8 @@ func (c *Client) fallBack(checks []Check, answers []Answer, o outcome) error {
 
 // recall returns the denial of a check whose key is known to be paused or denied.
 func (c *Client) recall(check *Check) (Answer, bool) {
-	i, end := c.pauses.latest(check)
-	if left := time.Until(end); left > 0 && !check.settles() {
-		return denial{until: left, paused: true}.answer(check, i, 0), true
+	if paused, ok := c.pauses.denial(check); ok {
+		return paused, true
 	}
 	return c.denials.recall(check)
 }

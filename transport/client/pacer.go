@@ -88,8 +88,7 @@ func (p *pacer) reserve(c *Check, a *Answer, known *pauses, left time.Duration) 
 	}
 	// Each bucket is charged as of the common start. Otherwise it would refill during the wait, and allow a second burst.
 	for _, charged := range charges {
-		charged.bucket.fullNotBefore(now.Add(wait))
-		charged.bucket.full = charged.bucket.full.Add(charged.worth)
+		charged.bucket.full = later(charged.bucket.full, now.Add(wait)).Add(charged.worth)
 	}
 	return wait, nil
 }
@@ -105,13 +104,7 @@ func (b *lastSeen) timesOf(cost int64) (fill, worth time.Duration) {
 // resumeAt leaves the bucket at most one token at the end of a pause, as an owner does.
 func (b *lastSeen) resumeAt(pauseEnd time.Time) {
 	fill, token := b.timesOf(1)
-	b.fullNotBefore(pauseEnd.Add(fill - token))
-}
-
-func (b *lastSeen) fullNotBefore(t time.Time) {
-	if t.After(b.full) {
-		b.full = t
-	}
+	b.full = later(b.full, pauseEnd.Add(fill-token))
 }
 
 // update remembers the answer of one limit. The caller holds the lock.

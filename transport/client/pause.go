@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -15,11 +16,42 @@ import (
 // max_pause, which caps d. A pause that ends later stays as it is, so a repeat is harmless. Afterwards, waiting callers
 // resume at the limit's rate. With a d of 0 it only peeks. For several limits or a plan, use Check.Pause.
 //
-// Answer.PausedFor says how long the key is now paused. If Answer.Degraded is set, the key's owner was late, and the node
-// delivers the pause later. A pause that no node has accepted is an [*Error], whatever Config.OnFailure says: its code is
-// unimplemented if the nodes are too old, and unavailable if none has responded.
+// Answer.PausedFor says how long the key is now paused. If Answer.Degraded is set, the key's owner has not responded: this
+// client pauses itself for up to 10 minutes, and the owner gets the pause later. If no node responds and Config.OnFailure is
+// Fail, the same happens, but Pause returns an [*Error] with the code unavailable. If the nodes are too old, the code is
+// unimplemented.
 func (c *Client) Pause(ctx context.Context, limit, key string, d time.Duration) (Answer, error) {
 	return c.Check(ctx, Check{Limit: limit, Key: key, Pause: d, Look: true})
+}
+
+// longestHold bounds the time for which a client pauses itself, since it knows neither max_pause nor of an unlock.
+const longestHold = 10 * time.Minute
+
+// pauseAlone pauses this client, since no node has responded, and sends what is left of the pause when one does.
+func (c *Client) pauseAlone(check Check, end time.Time) Answer {
+	for i := range check.size() {
+		c.pauses.hold(check.bucketAt(i), end)
+	}
+	a := c.onFailure.answer(&check)
+	a.PausedFor = max(time.Until(c.pauses.endOf(check.bucketAt(0))), 0)
+	loss := "a pause of " + cmp.Or(limitsOf(&check), "default") + " has not reached other clients"
+	c.postpone(deferred{loss: loss, send: func() bool {
+		check.Pause = time.Until(end)
+		if check.Pause <= 0 {
+			return true
+		}
+		answers := make([]Answer, 1)
+		o := c.ask(context.Background(), []Check{check}, answers)
+		if err := answers[0].Err; err != nil {
+			c.pauses.release(&check, end)
+			c.log.Warn(loss, "error", err)
+		}
+		return len(o.open) == 0
+	}})
+	if c.onFailure == Fail {
+		return Answer{Err: &Error{unavailable, "only this client is paused, since no node has responded: " + c.troubles().Error()}}
+	}
+	return a
 }
 
 // Nodes do not tell clients when a pause begins or ends, so waiters check.
@@ -50,9 +82,10 @@ const mostPauses = 4096
 // pauses remembers the pauses that responses have shown. A reservation that starts inside one is not used, and failing open
 // does not end one. An entry outlasts its pause, since the pacer needs the end, until a response shows the key without one.
 type pauses struct {
-	any   atomic.Bool  // whether known has entries; spares most checks the lock
-	mu    sync.RWMutex // guards known
+	any   atomic.Bool  // whether known or held has entries; spares most checks the lock
+	mu    sync.RWMutex // guards known and held
 	known map[bucketID]knownPause
+	held  map[bucketID]time.Time // the ends of its own pauses that no owner has confirmed
 }
 
 type knownPause struct {
@@ -69,10 +102,74 @@ func (p *pauses) learn(checks []Check, answers []Answer, sent time.Time) {
 			continue
 		}
 		parts := checks[at].partsOf(a)
-		for i := range parts {
-			p.learnPart(checks[at].bucketAt(i), &parts[i], sent)
+		length := checks[at].Pause
+		if length > 0 {
+			p.release(&checks[at], sent.Add(length))
+		}
+		for i, part := range parts {
+			p.learnPart(checks[at].bucketAt(i), &part, sent)
+			if owed := min(length, part.PausedFor); owed > 0 && part.Degraded && !part.shadow { // the node may fail before it reaches the owner
+				p.hold(checks[at].bucketAt(i), sent.Add(owed))
+			}
 		}
 	}
+}
+
+// hold pauses a bucket in this client, whatever the nodes respond to checks.
+func (p *pauses) hold(id bucketID, end time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.held == nil {
+		p.held = map[bucketID]time.Time{}
+	}
+	if time.Until(end) > longestHold {
+		end = time.Now().Add(longestHold)
+	}
+	end = later(end, p.held[id])
+	makeRoom(p.held, mostPauses)
+	p.held[id] = end
+	p.any.Store(true)
+}
+
+// release leaves the pauses up to that end to the nodes.
+func (p *pauses) release(c *Check, end time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for i := range c.size() {
+		if !p.held[c.bucketAt(i)].After(end) {
+			delete(p.held, c.bucketAt(i))
+		}
+	}
+}
+
+func (p *pauses) holds(c *Check) bool {
+	if !p.any.Load() {
+		return false
+	}
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	for i := range c.size() {
+		if end, ok := p.held[c.bucketAt(i)]; ok && time.Now().Before(end) {
+			return true
+		}
+	}
+	return false
+}
+
+// denial returns the answer to a check whose key is paused.
+func (p *pauses) denial(c *Check) (Answer, bool) {
+	i, end := p.latest(c)
+	if left := time.Until(end); left > 0 && !c.settles() {
+		return denial{until: left, paused: true}.answer(c, i, 0), true
+	}
+	return Answer{}, false
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
 }
 
 func (p *pauses) learnPart(id bucketID, a *Answer, sent time.Time) {
@@ -94,7 +191,7 @@ func (p *pauses) learnPart(id bucketID, a *Answer, sent time.Time) {
 		makeRoom(p.known, mostPauses)
 		p.known[id] = knownPause{end, time.Now()}
 	}
-	p.any.Store(len(p.known) > 0)
+	p.any.Store(len(p.known)+len(p.held) > 0)
 }
 
 // endOf returns when the pause of a bucket ends or has ended, or the zero time.
@@ -104,7 +201,7 @@ func (p *pauses) endOf(id bucketID) time.Time {
 	}
 	p.mu.RLock()
 	defer p.mu.RUnlock()
-	return p.known[id].end
+	return later(p.known[id].end, p.held[id])
 }
 
 // latest returns the last endOf among the limits from which a check takes tokens, and the position of that limit.

@@ -68,7 +68,8 @@ func TestPauseDuringAnOutage(t *testing.T) {
 			pause(t, c, 5*time.Second)
 			stop()
 			for range 3 { // before and after the breaker opens
-				if a, err := c.Pause(t.Context(), "tokens", "other", time.Second); !isRefusal(err, "unavailable", "no node") || a.Allowed {
+				a, err := c.Pause(t.Context(), "tokens", "other", time.Second)
+				if fails := policy == client.Fail; isRefusal(err, "unavailable", "no node") != fails || a.Degraded == fails {
 					t.Errorf("policy %d: a pause that reaches no node: %+v, %v", policy, a, err)
 				}
 				time.Sleep(time.Second)

@@ -29,7 +29,8 @@ type RoundTripperConfig struct {
 // If the response has the status 429 and a limit of the check has a max_pause, the transport pauses the key: see
 // [Client.Pause]. The length is that in the header retry-after-ms, or else in Retry-After, as seconds or as a date. If neither
 // is usable, it is one second. A 503 pauses the key too, but only with a usable header. The response is then returned
-// unchanged, and the request is not sent again. A pause that fails is logged.
+// unchanged, and the request is not sent again. A pause that fails is logged. While no node responds, the transport assumes
+// that the limit has a max_pause.
 func (c *Client) RoundTripper(config RoundTripperConfig) http.RoundTripper {
 	return &roundTripper{c, config}
 }
@@ -56,7 +57,7 @@ func (t *roundTripper) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	response, err := t.base().RoundTrip(r)
-	if err == nil && a.canPause {
+	if mayPause := a.canPause || a.Node == ""; err == nil && mayPause {
 		t.pause(r.Context(), check, pauseAfter(response))
 	}
 	return response, err

@@ -124,8 +124,9 @@ export class Client {
    */
   wait(wait: Wait): Promise<Result>;
   /**
-   * Pauses a key for all callers, as after a vendor's 429. It takes nothing, and a repeat is harmless. If no node responds, it rejects
-   * with Unavailable, whatever `onFailure` says. A degraded result means that a node has the pause, and delivers it to the owner later.
+   * Pauses a key for all callers, as after a vendor's 429. It takes nothing, and a repeat is harmless. If the key's owner does not respond,
+   * this client pauses itself for up to 10 minutes, the owner gets the pause later, and the result is degraded. With `onFailure: "throw"`,
+   * it also rejects with Unavailable if no node responds.
    */
   pause(pause: Pause): Promise<Result>;
   /** Runs a check, and holds its slots until the promise of `work` settles. It rejects with RateLimited if the check is denied. */

@@ -1,7 +1,7 @@
 "use strict";
 // The operations of the client. index.d.ts documents them.
 
-const { Call, resultOf } = require("./check");
+const { Call } = require("./check");
 const { Core, coreOf, cores } = require("./core");
 const { RateLimited, expectFields, wrongType } = require("./errors");
 const { pauseCall } = require("./pauses");
@@ -52,8 +52,7 @@ class Client {
 
   /** @param {import("../index").Pause} pause */
   async pause(pause) {
-    const { decision, headers } = await coreOf(this).track(coreOf(this).sender.inTurn(pauseCall(pause)));
-    return resultOf(decision, headers);
+    return coreOf(this).track(coreOf(this).pause(pauseCall(pause)));
   }
 
   /**

@@ -42,6 +42,10 @@ class Core {
     this.returns = new Map();
   }
 
+  get pauses() {
+    return this.sender.denials.pauses;
+  }
+
   /**
    * Lets close wait for some work.
    * @template T @param {Promise<T>} work
@@ -69,6 +73,8 @@ class Core {
    * @param {Call} call @returns {Promise<Outcome>}
    */
   async check(call, held = false) {
+    const paused = this.pauses.holds(call) && this.pauses.denial(call);
+    if (paused) return { decision: paused, result: degradedResult(paused) };
     // A client that fails closed refuses the request if its check is late, so that check must not count.
     const retracts = this.onFailure !== "allow" && call.changes();
     const timer = new Timer(this.sender.settings.timeout);
@@ -106,6 +112,48 @@ class Core {
     }
     this.log.complain(`rate limit check failed, so onFailure=${this.onFailure} decides`, error);
     return call.undecided(this.onFailure === "allow");
+  }
+
+  /**
+   * If no node responds, the client pauses itself, and sends what is left of the pause when one does.
+   * @param {Call} call
+   */
+  async pause(call) {
+    const end = performance.now() + (call.mode.pause_ms ?? 0);
+    try {
+      return await this.sendPause(call, end);
+    } catch (error) {
+      if (!(error instanceof Unavailable)) throw error;
+      for (const at of call.limits.keys()) this.pauses.hold(call, at, end);
+      this.sender.keep(() => this.deliverPause(call, end), `a pause of ${call.limits} has not reached other clients`);
+      if (this.onFailure === "throw") throw error;
+      this.log.complain("only this client is paused until a node responds", error);
+    }
+    const left = Math.max(Math.ceil(this.pauses.end(call, 0) - performance.now()), 0);
+    return degradedResult({ ...call.undecided(this.onFailure === "allow"), paused_for_ms: left || undefined });
+  }
+
+  /** @param {Call} call @param {number} end */
+  async sendPause(call, end) {
+    const { decision, headers } = await this.sender.inTurn(call);
+    this.pauses.release(call, end);
+    (decision.results ?? [decision]).forEach(({ degraded, paused_for_ms: left }, at) => {
+      if (degraded && left) this.pauses.hold(call, at, Math.min(end, performance.now() + left)); // the node may fail before it reaches the owner
+    });
+    return resultOf(decision, headers);
+  }
+
+  /** @param {Call} call @param {number} end */
+  async deliverPause(call, end) {
+    call.mode.pause_ms = Math.ceil(end - performance.now());
+    try {
+      if (call.mode.pause_ms > 0) await this.sendPause(call, end);
+    } catch (error) {
+      if (error instanceof Unavailable) return false;
+      this.pauses.release(call, end);
+      this.log.complain("a pause was refused after an outage", /** @type {Error} */ (error));
+    }
+    return true;
   }
 
   /**

@@ -8,6 +8,7 @@ const { LONGEST_WAIT } = require("./timer");
 
 /** @typedef {import("./check").Decision} Decision */
 
+const LONGEST_HOLD = 600e3; // ms for which a client pauses itself, since it knows neither max_pause nor of an unlock
 const MAX_PAUSES = 4096;
 const LENGTHS = /** @type {const} */ (["duration", "headers", "retryAfter"]);
 
@@ -47,6 +48,35 @@ class Pauses {
   constructor() {
     /** @type {Map<string, {seen: number, end: number}>} the oldest comes first */
     this.known = new Map();
+    /** @type {Map<string, number>} the ends of its own pauses that no owner has confirmed */
+    this.held = new Map();
+  }
+
+  /**
+   * Pauses a bucket in this client, whatever the nodes respond to checks.
+   * @param {Call} call @param {number} at @param {number} end
+   */
+  hold(call, at, end) {
+    this.held.set(nameOf(call, at), Math.max(this.heldUntil(call, at), Math.min(end, performance.now() + LONGEST_HOLD)));
+    if (this.held.size > MAX_PAUSES) this.held.delete(this.held.keys().next().value);
+  }
+
+  /**
+   * Leaves the pauses up to that end to the nodes.
+   * @param {Call} call @param {number} end
+   */
+  release(call, end) {
+    for (const at of call.limits.keys()) if (this.heldUntil(call, at) <= end) this.held.delete(nameOf(call, at));
+  }
+
+  /** @param {Call} call */
+  holds(call) {
+    return this.held.size > 0 && call.limits.some((_, at) => this.heldUntil(call, at) > performance.now());
+  }
+
+  /** @param {Call} call @param {number} at */
+  heldUntil(call, at) {
+    return this.held.get(nameOf(call, at)) ?? -Infinity;
   }
 
   /**
@@ -76,7 +106,7 @@ class Pauses {
    * @param {Call} call @param {number} at
    */
   end(call, at) {
-    return this.known.get(nameOf(call, at))?.end ?? -Infinity;
+    return Math.max(this.known.get(nameOf(call, at))?.end ?? -Infinity, this.heldUntil(call, at));
   }
 
   /**

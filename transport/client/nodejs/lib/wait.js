@@ -33,10 +33,6 @@ class Waiter {
     return Math.max(this.end - performance.now(), 0);
   }
 
-  get pauses() {
-    return this.core.sender.denials.pauses;
-  }
-
   async wait() {
     const { core, call, ticket } = this;
     try {
@@ -46,7 +42,7 @@ class Waiter {
         core.turns.leave(ticket, outcome.decision);
         await this.awaitStart(outcome.decision);
         // A node does not recall the reservations that it has granted before a pause, and the vendor would refuse them.
-      } while (this.pauses.denial(call));
+      } while (this.core.pauses.denial(call));
       return outcome.result;
     } finally {
       core.turns.leave(ticket);
@@ -59,7 +55,7 @@ class Waiter {
    */
   async awaitStart(allowed) {
     const { signal } = this, { degraded, wait_ms: reserved = 0 } = allowed;
-    const delay = degraded && !reserved ? this.core.pacer.reserve(this.call, this.left, this.pauses) : reserved;
+    const delay = degraded && !reserved ? this.core.pacer.reserve(this.call, this.left, this.core.pauses) : reserved;
     const start = performance.now() + delay;
     if (delay > LONGEST_BLIND && allowed.can_pause) {
       await sleep(delay - PEEK_LEAD, { signal });
@@ -118,7 +114,7 @@ class Waiter {
     if (signal?.aborted) throw signal.reason;
     core.pacer.learn(call, decision);
     // A node that cannot reach the owner may not know of the pause.
-    const paused = result.allowed && result.degraded && this.pauses.denial(call, decision.wait_ms);
+    const paused = result.allowed && result.degraded && this.core.pauses.denial(call, decision.wait_ms);
     return paused ? { decision: paused, result: degradedResult(paused) } : { decision, result };
   }
 

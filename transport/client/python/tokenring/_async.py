@@ -103,7 +103,7 @@ class AsyncClient(ClientBase):
 
     async def pause(self, limit: Limits, key: Keys, duration: Length, *, plan: str | None = None, anchor_day: int | None = None) -> Result:
         """Pauses a key for all callers, for some seconds or as the headers of a 429 say. See Client.pause."""
-        return await self._finish(self._run(self._core.sender.in_turn(pause_call(limit, key, duration, plan, anchor_day))))
+        return await self._finish(self._run(self._core.pause(pause_call(limit, key, duration, plan, anchor_day))))
 
     @asynccontextmanager
     async def slot(

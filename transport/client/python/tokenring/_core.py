@@ -8,16 +8,18 @@ wait() runs the steps of a Waiter, which checks through Core. Turns orders the w
 
 from __future__ import annotations
 
+import math
 import time
 from functools import partial
 from typing import cast
 
 from ._check import Call, Decision, Result, result_of
-from ._errors import Unavailable
+from ._errors import Refused, Unavailable
 from ._http import Exchange, Response
 from ._leases import Leases
 from ._nodes import parse
 from ._pacer import Pacer
+from ._pauses import Pauses
 from ._queue import QueueFull, QueueSlow
 from ._sender import Sender
 from ._settings import Settings
@@ -38,11 +40,17 @@ class Core:
         self.pacer = Pacer()
         self._late: set[Exchange] = set()
 
+    @property
+    def pauses(self) -> Pauses:
+        return self.sender.denials.pauses
+
     def forked(self) -> Core:
         return Core(self.settings, self.sender.forked())
 
     def check(self, call: Call, held: bool = False) -> Steps[Result]:
         """With held, the client looks after the lease."""
+        if self.pauses.holds(call) and (paused := self.pauses.denial(call)) is not None:
+            return paused
         # A client that fails closed refuses the request if its check is late, so that check must not count.
         retracts = self.settings.on_failure != "allow" and call.changes
         try:
@@ -71,6 +79,42 @@ class Core:
         result = call.undecided(policy == "allow")
         call.note_takes(result, delivered=error.in_doubt)
         return result
+
+    def pause(self, call: Call) -> Steps[Result]:
+        """If no node responds, the client pauses itself, and sends what is left of the pause when one does."""
+        end = time.monotonic() + cast(int, call.mode["pause_ms"]) / 1000
+        try:
+            return (yield from self._send_pause(call, end))
+        except Unavailable as error:
+            for bucket in call.buckets:
+                self.pauses.hold(bucket, end)
+            yield from self.sender.keep(partial(self._deliver_pause, call, end), f"a pause of {','.join(call.limits)} has not reached other clients")
+            if self.settings.on_failure == "raise":
+                raise
+            self.sender.complain("only this client is paused until a node responds", error)
+        result = call.undecided(self.settings.on_failure == "allow")
+        result.paused_for = max(self.pauses.end(call, 0) - time.monotonic(), 0)
+        return result
+
+    def _send_pause(self, call: Call, end: float) -> Steps[Result]:
+        result = yield from self.sender.in_turn(call)
+        self.pauses.release(call, end)
+        for bucket, part in zip(call.buckets, call.parts(result)):
+            if part.degraded and part.paused_for:  # the node may fail before it reaches the owner
+                self.pauses.hold(bucket, min(end, time.monotonic() + part.paused_for))
+        return result
+
+    def _deliver_pause(self, call: Call, end: float) -> Steps[bool]:
+        call.mode["pause_ms"] = left = math.ceil((end - time.monotonic()) * 1000)
+        try:
+            if left > 0:
+                yield from self._send_pause(call, end)
+        except Unavailable:
+            return False
+        except Refused as error:
+            self.pauses.release(call, end)
+            self.sender.complain("a pause was refused after an outage", error)
+        return True
 
     def _undo_if_late(self, call: Call, exchange: Exchange) -> Steps[None]:
         """Undoes a take that the node had applied before it could see that its caller has given up."""

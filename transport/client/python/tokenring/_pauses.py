@@ -14,6 +14,7 @@ from ._errors import duration
 from ._retry_after import retry_after
 
 LONGEST_PAUSE = 24 * 3600  # seconds; the limit's max_pause caps it further
+LONGEST_HOLD = 600  # seconds for which a client pauses itself, since it knows neither max_pause nor of an unlock
 MAX_PAUSES = 4096
 
 Length = float | str | Mapping[str, object] | Message  # seconds, the text of Retry-After, or the headers of a response
@@ -53,8 +54,26 @@ class Pauses:
     """Has the pauses that responses have shown, by limit and key: a pause holds for all plans."""
 
     def __init__(self) -> None:
-        self._lock = threading.Lock()  # guards the changes of _known
+        self._lock = threading.Lock()  # guards the changes of _known and _held
         self._known: dict[tuple[str, str], _Pause] = {}  # the oldest comes first
+        self._held: dict[tuple[str, str], float] = {}  # the ends of its own pauses that no owner has confirmed
+
+    def hold(self, bucket: tuple[str, str], end: float) -> None:
+        """Pauses a bucket in this client, whatever the nodes respond to checks."""
+        with self._lock:
+            self._held[bucket] = max(self._held.pop(bucket, -math.inf), min(end, time.monotonic() + LONGEST_HOLD))
+            if len(self._held) > MAX_PAUSES:
+                del self._held[next(iter(self._held))]
+
+    def release(self, call: Call, end: float) -> None:
+        """Leaves the pauses up to that end to the nodes."""
+        with self._lock:
+            for bucket in call.buckets:
+                if self._held.get(bucket, math.inf) <= end:
+                    del self._held[bucket]
+
+    def holds(self, call: Call) -> bool:
+        return bool(self._held) and any(self._held.get(bucket, -math.inf) > time.monotonic() for bucket in call.buckets)
 
     def learn(self, call: Call, result: Result, sent: float) -> None:
         """Takes the response to a request that was sent at that time."""
@@ -62,7 +81,7 @@ class Pauses:
             return
         granted = result.allowed and not result.degraded and not call.settles
         with self._lock:
-            for bucket, cost, part in zip(zip(call.limits, call.keys), call.costs, call.parts(result)):
+            for bucket, cost, part in zip(call.buckets, call.costs, call.parts(result)):
                 known = self._known.get(bucket)
                 is_newer = not part.degraded and (known is None or sent > known.seen)  # responses can overtake each other
                 ignores_pause = granted and cost > 0 and starts_inside(result, part)
@@ -80,8 +99,9 @@ class Pauses:
 
     def end(self, call: Call, at: int) -> float:
         """Returns when the pause of one limit ends or has ended, or minus infinity."""
-        known = self._known.get((call.limits[at], call.keys[at]))
-        return known.end if known else -math.inf
+        bucket = call.limits[at], call.keys[at]
+        known = self._known.get(bucket)
+        return max(known.end if known else -math.inf, self._held.get(bucket, -math.inf))
 
     def denial(self, call: Call, delay: float = 0) -> Result | None:
         """Returns the denial of a call that would start inside a pause, after so many seconds."""

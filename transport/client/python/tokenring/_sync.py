@@ -85,10 +85,10 @@ class Client(ClientBase):
         Retry-After, as seconds or as a date. If neither is usable, the pause lasts one second. The limit's max_pause caps it, and of
         several limits those that have one are paused.
 
-        If no node responds, it raises Unavailable, whatever on_failure says. A degraded result means that a node has the pause, and
-        delivers it to the key's owner later.
+        If the key's owner does not respond, this client pauses itself for up to 10 minutes, the owner gets the pause later, and the result
+        is degraded. With on_failure="raise", it also raises Unavailable if no node responds.
         """
-        return self._run(self._core.sender.in_turn(pause_call(limit, key, duration, plan, anchor_day)))
+        return self._run(self._core.pause(pause_call(limit, key, duration, plan, anchor_day)))
 
     def slot(
         self, limit: Limits, key: Keys, *, cost: Costs = 1, plan: str | None = None, anchor_day: int | None = None,

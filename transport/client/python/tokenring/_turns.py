@@ -19,7 +19,7 @@ class Ticket:
 
     def __init__(self, call: Call) -> None:
         self.call = call
-        self.name: _Name = frozenset(zip(call.limits, call.keys)), call.plan
+        self.name: _Name = frozenset(call.buckets), call.plan
         self.turn: Future[None] | None = None  # done when the call may check; None outside a line
         self.due = 0.0  # the retry time of its last denial, on the monotonic clock
 

@@ -44,7 +44,7 @@ class Waiter:
                 self._turns.leave(self._ticket, result)
                 yield from self._await_start(result)
                 # A node does not recall the reservations that it has granted before a pause, and the vendor would refuse them.
-                if self._core.sender.denials.pauses.denial(self._call) is None:
+                if self._core.pauses.denial(self._call) is None:
                     return result
         finally:
             self._turns.leave(self._ticket)
@@ -72,7 +72,7 @@ class Waiter:
 
     def _delay(self, allowed: Result) -> float:
         if allowed.degraded and not _reserved(allowed):
-            return self._core.pacer.reserve(self._call, self._left, self._core.sender.denials.pauses)
+            return self._core.pacer.reserve(self._call, self._left, self._core.pauses)
         return _reserved(allowed)
 
     def _reserve(self) -> Steps[Result]:
@@ -101,7 +101,7 @@ class Waiter:
         result = yield from self._core.check(call)
         self._core.pacer.learn(call, result)
         if result.allowed and result.degraded:  # a node that cannot reach the owner may not know of the pause
-            paused = self._core.sender.denials.pauses.denial(call, _reserved(result))
+            paused = self._core.pauses.denial(call, _reserved(result))
             return result if paused is None else paused
         return result
 

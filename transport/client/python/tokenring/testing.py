@@ -168,7 +168,7 @@ class _FakeNode(Sender):
         yield from ()
 
     def _apply(self, call: Call) -> list[Decision]:
-        buckets = list(zip(call.limits, call.keys))
+        buckets = call.buckets
         if seconds := _duration(call):
             self._paused |= {bucket: max(self._paused.get(bucket, 0), time.monotonic() + seconds) for bucket in buckets}
         waits = "max_wait_ms" in call.mode
