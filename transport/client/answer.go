@@ -34,7 +34,6 @@ type Answer struct {
 	canPause     bool
 	shadow       bool
 	hasLockout   bool
-	lost         bool // Config.OnFailure has decided, but a node may have applied the check
 	kind         tokenringv1.Kind
 	results      *[]Answer // a pointer keeps Answer comparable
 }

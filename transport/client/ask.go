@@ -16,9 +16,8 @@ import (
 
 // An outcome has the positions of the checks of a call that no node has decided.
 type outcome struct {
-	open  []int     // they have no answer
-	lost  []int     // a node may have applied them
-	begin time.Time // of the call
+	open []int // they have no answer
+	lost []int // a node may have applied them
 }
 
 // ask asks the nodes until all checks have an answer or the time is over. It repeats the negative charges that an older node
@@ -26,7 +25,6 @@ type outcome struct {
 func (c *Client) ask(ctx context.Context, checks []Check, answers []Answer) outcome {
 	begin := time.Now()
 	o := c.askOnce(ctx, begin, checks, answers)
-	o.begin = begin
 	var places []int
 	var refunds []Check
 	for at := range checks {
@@ -63,7 +61,7 @@ func (c *Client) askOnce(ctx context.Context, begin time.Time, checks []Check, a
 	for i := range checks {
 		answers[i].Err = checks[i].validate()
 		isHeld := false
-		if answers[i].Err == nil && c.pauses.holds(&checks[i]) {
+		if answers[i].Err == nil && c.pauses.holding(&checks[i]) != nil {
 			answers[i], isHeld = c.pauses.denial(&checks[i])
 		}
 		switch {

@@ -19,7 +19,7 @@ var (
 	errEnded       = errors.New("the client was closed before a node responded again")
 )
 
-// A backlog keeps the charges, refunds, releases and pauses that were not sent during an outage, until a node responds again.
+// A backlog keeps the charges, refunds and releases that were not sent during an outage, until a node responds again.
 type backlog struct {
 	announced atomic.Bool // since it was last empty
 
@@ -33,7 +33,7 @@ type backlog struct {
 type deferred struct {
 	send   func() (sent bool) // logs its own failure
 	loss   string             // what to log if it is never sent
-	charge *Check             // nil unless it is a charge
+	charge *Check             // nil for a refund or a release
 }
 
 // postpone adds an operation to the backlog, or logs its loss.

@@ -357,14 +357,12 @@ func (c *Client) decide(ctx context.Context, checks []Check, answers []Answer) e
 	if slices.ContainsFunc(checks, func(check Check) bool { return check.settles() }) {
 		ctx = context.WithoutCancel(ctx)
 	}
+	begin := time.Now()
+	c.repeatHeldPauses(ctx, checks)
 	o := c.ask(ctx, checks, answers)
+	c.holdPauses(checks, answers, o, begin)
 	if len(o.open) == 0 {
 		return nil
-	}
-	for _, at := range o.open {
-		if check := &checks[at]; check.Pause > 0 {
-			answers[at] = c.pauseAlone(check.clone(), o.begin.Add(check.Pause))
-		}
 	}
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("ask tokenring: %w", err)
@@ -376,7 +374,7 @@ func (c *Client) decide(ctx context.Context, checks []Check, answers []Answer) e
 func (c *Client) fallBack(checks []Check, answers []Answer, o outcome) error {
 	for _, at := range o.open {
 		check := &checks[at]
-		if check.Pause > 0 { // pauseAlone has decided it
+		if check.Pause > 0 { // holdPauses has decided it
 			continue
 		}
 		if denial, ok := c.recall(check); ok {
@@ -387,8 +385,7 @@ func (c *Client) fallBack(checks []Check, answers []Answer, o outcome) error {
 			return fmt.Errorf("ask tokenring: %w", c.troubles())
 		}
 		answers[at] = c.onFailure.answer(check)
-		answers[at].lost = slices.Contains(o.lost, at)
-		if check.settles() && !answers[at].lost {
+		if check.settles() && !slices.Contains(o.lost, at) {
 			c.postpone(c.deferSettlement(*check))
 		}
 	}

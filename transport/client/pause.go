@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -17,41 +18,67 @@ import (
 // resume at the limit's rate. With a d of 0 it only peeks. For several limits or a plan, use Check.Pause.
 //
 // Answer.PausedFor says how long the key is now paused. If Answer.Degraded is set, the key's owner has not responded: this
-// client pauses itself for up to 10 minutes, and the owner gets the pause later. If no node responds and Config.OnFailure is
+// client pauses itself for up to 10 minutes, and repeats the pause before each check of the key until the owner has it.
+// If no node responds and Config.OnFailure is
 // Fail, the same happens, but Pause returns an [*Error] with the code unavailable. If the nodes are too old, the code is
 // unimplemented.
 func (c *Client) Pause(ctx context.Context, limit, key string, d time.Duration) (Answer, error) {
 	return c.Check(ctx, Check{Limit: limit, Key: key, Pause: d, Look: true})
 }
 
-// longestHold bounds the time for which a client pauses itself, since it knows neither max_pause nor of an unlock.
+// longestHold bounds the time for which a client pauses itself, since it does not know max_pause.
 const longestHold = 10 * time.Minute
 
-// pauseAlone pauses this client, since no node has responded, and sends what is left of the pause when one does.
-func (c *Client) pauseAlone(check Check, end time.Time) Answer {
-	for i := range check.size() {
-		c.pauses.hold(check.bucketAt(i), end)
-	}
-	a := c.onFailure.answer(&check)
-	a.PausedFor = max(time.Until(c.pauses.endOf(check.bucketAt(0))), 0)
-	loss := "a pause of " + cmp.Or(limitsOf(&check), "default") + " has not reached other clients"
-	c.postpone(deferred{loss: loss, send: func() bool {
-		check.Pause = time.Until(end)
+// A heldPause is one of this client that no owner has confirmed. It denies checks, whatever the nodes would respond.
+type heldPause struct {
+	check Check
+	end   time.Time
+}
+
+// holdPauses holds the pauses of a call that have not reached their owners, and answers those that have reached no node.
+func (c *Client) holdPauses(checks []Check, answers []Answer, o outcome, begin time.Time) {
+	for at := range checks {
+		check, a := &checks[at], &answers[at]
 		if check.Pause <= 0 {
-			return true
+			continue
 		}
-		answers := make([]Answer, 1)
-		o := c.ask(context.Background(), []Check{check}, answers)
-		if err := answers[0].Err; err != nil {
-			c.pauses.release(&check, end)
-			c.log.Warn(loss, "error", err)
+		unanswered := slices.Contains(o.open, at)
+		if unanswered {
+			*a = c.onFailure.answer(check)
 		}
-		return len(o.open) == 0
-	}})
-	if c.onFailure == Fail {
-		return Answer{Err: &Error{unavailable, "only this client is paused, since no node has responded: " + c.troubles().Error()}}
+		if a.Degraded && !a.shadow {
+			end := begin.Add(min(cmp.Or(a.PausedFor, check.Pause), longestHold))
+			c.pauses.hold(&heldPause{check.clone(), end})
+			a.PausedFor = max(a.PausedFor, time.Until(end))
+		}
+		if unanswered && c.onFailure == Fail {
+			*a = Answer{Err: &Error{unavailable, "only this client is paused, since no node has responded: " + c.troubles().Error()}}
+		}
 	}
-	return a
+}
+
+// repeatHeldPauses sends what is left of the pauses that hold up some checks. Those that an owner confirms, or a node refuses,
+// are no longer held.
+func (c *Client) repeatHeldPauses(ctx context.Context, checks []Check) {
+	var held []*heldPause
+	var repeats []Check
+	for at := range checks {
+		if h := c.pauses.holding(&checks[at]); h != nil && !slices.Contains(held, h) {
+			repeat := h.check
+			repeat.Pause = max(time.Until(h.end), 1)
+			held, repeats = append(held, h), append(repeats, repeat)
+		}
+	}
+	if len(held) == 0 {
+		return
+	}
+	answers := make([]Answer, len(held))
+	o := c.ask(ctx, repeats, answers)
+	for at, h := range held {
+		if !slices.Contains(o.open, at) && !answers[at].Degraded {
+			c.pauses.release(h)
+		}
+	}
 }
 
 // Nodes do not tell clients when a pause begins or ends, so waiters check.
@@ -85,7 +112,7 @@ type pauses struct {
 	any   atomic.Bool  // whether known or held has entries; spares most checks the lock
 	mu    sync.RWMutex // guards known and held
 	known map[bucketID]knownPause
-	held  map[bucketID]time.Time // the ends of its own pauses that no owner has confirmed
+	held  map[bucketID]*heldPause
 }
 
 type knownPause struct {
@@ -102,58 +129,46 @@ func (p *pauses) learn(checks []Check, answers []Answer, sent time.Time) {
 			continue
 		}
 		parts := checks[at].partsOf(a)
-		length := checks[at].Pause
-		if length > 0 {
-			p.release(&checks[at], sent.Add(length))
-		}
-		for i, part := range parts {
-			p.learnPart(checks[at].bucketAt(i), &part, sent)
-			if owed := min(length, part.PausedFor); owed > 0 && part.Degraded && !part.shadow { // the node may fail before it reaches the owner
-				p.hold(checks[at].bucketAt(i), sent.Add(owed))
-			}
+		for i := range parts {
+			p.learnPart(checks[at].bucketAt(i), &parts[i], sent)
 		}
 	}
 }
 
-// hold pauses a bucket in this client, whatever the nodes respond to checks.
-func (p *pauses) hold(id bucketID, end time.Time) {
+func (p *pauses) hold(h *heldPause) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.held == nil {
-		p.held = map[bucketID]time.Time{}
+		p.held = map[bucketID]*heldPause{}
 	}
-	if time.Until(end) > longestHold {
-		end = time.Now().Add(longestHold)
+	for i := range h.check.size() {
+		if id := h.check.bucketAt(i); p.held[id] == nil || h.end.After(p.held[id].end) {
+			makeRoom(p.held, mostPauses)
+			p.held[id] = h
+		}
 	}
-	end = later(end, p.held[id])
-	makeRoom(p.held, mostPauses)
-	p.held[id] = end
 	p.any.Store(true)
 }
 
-// release leaves the pauses up to that end to the nodes.
-func (p *pauses) release(c *Check, end time.Time) {
+func (p *pauses) release(h *heldPause) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for i := range c.size() {
-		if !p.held[c.bucketAt(i)].After(end) {
-			delete(p.held, c.bucketAt(i))
-		}
-	}
+	maps.DeleteFunc(p.held, func(_ bucketID, other *heldPause) bool { return other == h })
 }
 
-func (p *pauses) holds(c *Check) bool {
-	if !p.any.Load() {
-		return false
+// holding returns a held pause that denies a check, or nil.
+func (p *pauses) holding(c *Check) *heldPause {
+	if !p.any.Load() || c.settles() {
+		return nil
 	}
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	for i := range c.size() {
-		if end, ok := p.held[c.bucketAt(i)]; ok && time.Now().Before(end) {
-			return true
+		if h := p.held[c.bucketAt(i)]; h != nil && c.costAt(i) > 0 && time.Now().Before(h.end) {
+			return h
 		}
 	}
-	return false
+	return nil
 }
 
 // denial returns the answer to a check whose key is paused.
@@ -201,7 +216,10 @@ func (p *pauses) endOf(id bucketID) time.Time {
 	}
 	p.mu.RLock()
 	defer p.mu.RUnlock()
-	return later(p.known[id].end, p.held[id])
+	if h := p.held[id]; h != nil {
+		return later(p.known[id].end, h.end)
+	}
+	return p.known[id].end
 }
 
 // latest returns the last endOf among the limits from which a check takes tokens, and the position of that limit.

@@ -11,7 +11,7 @@ import (
 // answer to that check, and limit names one of its limits. Call it once, with 0 if the work has used nothing. The refund
 // counts even while other callers wait. Like any charge, it ignores the end of ctx.
 //
-// If no node has received the check, all that was used is charged. Tokens that may not have been taken are not refunded.
+// A degraded check may or may not have been counted, so only usage beyond its cost is settled.
 // Settle returns the answer to the charge or refund, or that of the limit in a if nothing is due.
 func (c *Client) Settle(ctx context.Context, check Check, a Answer, limit string, used int64) (Answer, error) {
 	at := max(slices.Index(check.Limits, limit), 0)
@@ -27,9 +27,6 @@ func (c *Client) Settle(ctx context.Context, check Check, a Answer, limit string
 		return Answer{}, &Error{invalidArgument, fmt.Sprintf("limit: the check has several keys for %q: expected a charge for each", limit)}
 	}
 	part, due := parts[at], used-check.costAt(at)
-	if unsent := a.Degraded && a.Node == "" && !a.lost; unsent {
-		due = used
-	}
 	if due == 0 || due < 0 && !part.tookTokens() {
 		return part, nil
 	}

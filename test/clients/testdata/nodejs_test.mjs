@@ -262,7 +262,8 @@ test("a pause of the fake client", async () => {
   await assert.rejects(fake.wait({ ...both, timeout: 60e3 }), /denied by limit "tokens"/);
   assert.ok((await fake.check({ ...both, key: "b" })).allowed);
   fake.fail();
-  await assert.rejects(fake.pause({ ...both, duration: 1 }), { name: "Unavailable" });
+  assert.ok((await fake.pause({ ...both, key: "b", duration: 3600e3 })).degraded);
+  assert.ok(!(await fake.check({ ...both, key: "b" })).allowed);
   fake.reset();
   assert.ok((await fake.check(both)).allowed);
 });

@@ -571,9 +571,10 @@ class Fake(unittest.TestCase):
             fake.wait(both, "a", timeout=60)
         self.assertEqual((raised.exception.result.limit, fake.check(both, "b").allowed), ("tokens", True))
         fake.fail()
-        with self.assertRaises(tokenring.Unavailable):
-            fake.pause("tokens", "b", 1)
+        self.assertTrue(fake.pause("tokens", "b", 3600).degraded)
+        self.assertFalse(fake.check(both, "b"))
         fake.reset()
+        self.assertTrue(fake.check(both, "b"))
         self.assertTrue(fake.check(both, "a"))
 
     def test_wait_without_tokens(self):

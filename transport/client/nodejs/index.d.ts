@@ -125,8 +125,8 @@ export class Client {
   wait(wait: Wait): Promise<Result>;
   /**
    * Pauses a key for all callers, as after a vendor's 429. It takes nothing, and a repeat is harmless. If the key's owner does not respond,
-   * this client pauses itself for up to 10 minutes, the owner gets the pause later, and the result is degraded. With `onFailure: "throw"`,
-   * it also rejects with Unavailable if no node responds.
+   * this client pauses itself for up to 10 minutes, and the result is degraded. Its checks of the key repeat the pause until the owner has
+   * it. With `onFailure: "throw"`, it also rejects with Unavailable if no node responds.
    */
   pause(pause: Pause): Promise<Result>;
   /** Runs a check, and holds its slots until the promise of `work` settles. It rejects with RateLimited if the check is denied. */

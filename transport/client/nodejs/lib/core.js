@@ -73,7 +73,7 @@ class Core {
    * @param {Call} call @returns {Promise<Outcome>}
    */
   async check(call, held = false) {
-    const paused = this.pauses.holds(call) && this.pauses.denial(call);
+    const paused = this.pauses.holding(call) && (await this.staysHeld(call)) && this.pauses.denial(call);
     if (paused) return { decision: paused, result: degradedResult(paused) };
     // A client that fails closed refuses the request if its check is late, so that check must not count.
     const retracts = this.onFailure !== "allow" && call.changes();
@@ -115,45 +115,44 @@ class Core {
   }
 
   /**
-   * If no node responds, the client pauses itself, and sends what is left of the pause when one does.
+   * If the owner does not respond, the client pauses itself.
    * @param {Call} call
    */
   async pause(call) {
-    const end = performance.now() + (call.mode.pause_ms ?? 0);
+    const began = performance.now();
+    let result;
     try {
-      return await this.sendPause(call, end);
+      const { decision, headers } = await this.sender.inTurn(call);
+      result = resultOf(decision, headers);
     } catch (error) {
       if (!(error instanceof Unavailable)) throw error;
-      for (const at of call.limits.keys()) this.pauses.hold(call, at, end);
-      this.sender.keep(() => this.deliverPause(call, end), `a pause of ${call.limits} has not reached other clients`);
-      if (this.onFailure === "throw") throw error;
+      if (this.onFailure === "throw") {
+        this.pauses.hold(call, began);
+        throw error;
+      }
       this.log.complain("only this client is paused until a node responds", error);
+      result = degradedResult(call.undecided(this.onFailure === "allow"));
     }
-    const left = Math.max(Math.ceil(this.pauses.end(call, 0) - performance.now()), 0);
-    return degradedResult({ ...call.undecided(this.onFailure === "allow"), paused_for_ms: left || undefined });
+    if (result.degraded) result.pausedForMs = this.pauses.hold(call, began, result.pausedForMs) || undefined;
+    return result;
   }
 
-  /** @param {Call} call @param {number} end */
-  async sendPause(call, end) {
-    const { decision, headers } = await this.sender.inTurn(call);
-    this.pauses.release(call, end);
-    (decision.results ?? [decision]).forEach(({ degraded, paused_for_ms: left }, at) => {
-      if (degraded && left) this.pauses.hold(call, at, Math.min(end, performance.now() + left)); // the node may fail before it reaches the owner
-    });
-    return resultOf(decision, headers);
-  }
-
-  /** @param {Call} call @param {number} end */
-  async deliverPause(call, end) {
-    call.mode.pause_ms = Math.ceil(end - performance.now());
-    try {
-      if (call.mode.pause_ms > 0) await this.sendPause(call, end);
-    } catch (error) {
-      if (error instanceof Unavailable) return false;
-      this.pauses.release(call, end);
-      this.log.complain("a pause was refused after an outage", /** @type {Error} */ (error));
+  /**
+   * Sends what is left of the pauses that hold up a check. Those that an owner confirms, or a node refuses, are no longer held.
+   * @param {Call} call
+   */
+  async staysHeld(call) {
+    for (let held = this.pauses.holding(call); held; held = this.pauses.holding(call)) {
+      held.call.mode.pause_ms = Math.max(Math.ceil(held.end - performance.now()), 0);
+      try {
+        if ((await this.sender.inTurn(held.call)).decision.degraded) return true;
+      } catch (error) {
+        if (error instanceof Unavailable) return true;
+        this.log.complain("a pause was refused after an outage", /** @type {Error} */ (error));
+      }
+      this.pauses.release(held);
     }
-    return true;
+    return false;
   }
 
   /**

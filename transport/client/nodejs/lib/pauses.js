@@ -7,8 +7,9 @@ const { retryAfter } = require("./retry-after");
 const { LONGEST_WAIT } = require("./timer");
 
 /** @typedef {import("./check").Decision} Decision */
+/** @typedef {{call: Call, end: number}} Held a pause of this client that no owner has confirmed, which denies checks in place of the nodes */
 
-const LONGEST_HOLD = 600e3; // ms for which a client pauses itself, since it knows neither max_pause nor of an unlock
+const LONGEST_HOLD = 600e3; // ms for which a client pauses itself, since it does not know max_pause
 const MAX_PAUSES = 4096;
 const LENGTHS = /** @type {const} */ (["duration", "headers", "retryAfter"]);
 
@@ -48,35 +49,37 @@ class Pauses {
   constructor() {
     /** @type {Map<string, {seen: number, end: number}>} the oldest comes first */
     this.known = new Map();
-    /** @type {Map<string, number>} the ends of its own pauses that no owner has confirmed */
+    /** @type {Map<string, Held>} */
     this.held = new Map();
   }
 
   /**
-   * Pauses a bucket in this client, whatever the nodes respond to checks.
-   * @param {Call} call @param {number} at @param {number} end
+   * Returns the milliseconds that are left of the pause.
+   * @param {Call} call @param {number} began @param {number} [capped] its length according to a node, if one has said
    */
-  hold(call, at, end) {
-    this.held.set(nameOf(call, at), Math.max(this.heldUntil(call, at), Math.min(end, performance.now() + LONGEST_HOLD)));
-    if (this.held.size > MAX_PAUSES) this.held.delete(this.held.keys().next().value);
+  hold(call, began, capped = 0) {
+    const held = { call, end: began + Math.min(capped || (call.mode.pause_ms ?? 0), LONGEST_HOLD) };
+    for (const at of call.limits.keys()) {
+      const name = nameOf(call, at);
+      if ((this.held.get(name) ?? held).end <= held.end) this.held.set(name, held);
+      if (this.held.size > MAX_PAUSES) this.held.delete(this.held.keys().next().value);
+    }
+    return Math.max(Math.ceil(held.end - performance.now()), capped);
+  }
+
+  /** @param {Held} held */
+  release(held) {
+    for (const [name, other] of this.held) if (other === held) this.held.delete(name);
   }
 
   /**
-   * Leaves the pauses up to that end to the nodes.
-   * @param {Call} call @param {number} end
+   * Returns a held pause that denies a check.
+   * @param {Call} call
    */
-  release(call, end) {
-    for (const at of call.limits.keys()) if (this.heldUntil(call, at) <= end) this.held.delete(nameOf(call, at));
-  }
-
-  /** @param {Call} call */
-  holds(call) {
-    return this.held.size > 0 && call.limits.some((_, at) => this.heldUntil(call, at) > performance.now());
-  }
-
-  /** @param {Call} call @param {number} at */
-  heldUntil(call, at) {
-    return this.held.get(nameOf(call, at)) ?? -Infinity;
+  holding(call) {
+    if (this.held.size === 0) return undefined;
+    const found = call.costs.map((cost, at) => (cost > 0 ? this.held.get(nameOf(call, at)) : undefined));
+    return found.find((held) => held && held.end > performance.now());
   }
 
   /**
@@ -106,7 +109,7 @@ class Pauses {
    * @param {Call} call @param {number} at
    */
   end(call, at) {
-    return Math.max(this.known.get(nameOf(call, at))?.end ?? -Infinity, this.heldUntil(call, at));
+    return Math.max(this.known.get(nameOf(call, at))?.end ?? -Infinity, this.held.get(nameOf(call, at))?.end ?? -Infinity);
   }
 
   /**

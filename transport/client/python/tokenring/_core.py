@@ -8,7 +8,6 @@ wait() runs the steps of a Waiter, which checks through Core. Turns orders the w
 
 from __future__ import annotations
 
-import math
 import time
 from functools import partial
 from typing import cast
@@ -49,7 +48,7 @@ class Core:
 
     def check(self, call: Call, held: bool = False) -> Steps[Result]:
         """With held, the client looks after the lease."""
-        if self.pauses.holds(call) and (paused := self.pauses.denial(call)) is not None:
+        if (yield from self._stays_held(call)) and (paused := self.pauses.denial(call)) is not None:
             return paused
         # A client that fails closed refuses the request if its check is late, so that check must not count.
         retracts = self.settings.on_failure != "allow" and call.changes
@@ -81,40 +80,32 @@ class Core:
         return result
 
     def pause(self, call: Call) -> Steps[Result]:
-        """If no node responds, the client pauses itself, and sends what is left of the pause when one does."""
-        end = time.monotonic() + cast(int, call.mode["pause_ms"]) / 1000
+        """If the owner does not respond, the client pauses itself."""
+        began = time.monotonic()
         try:
-            return (yield from self._send_pause(call, end))
+            result = yield from self.sender.in_turn(call)
         except Unavailable as error:
-            for bucket in call.buckets:
-                self.pauses.hold(bucket, end)
-            yield from self.sender.keep(partial(self._deliver_pause, call, end), f"a pause of {','.join(call.limits)} has not reached other clients")
             if self.settings.on_failure == "raise":
+                self.pauses.hold(call, began)
                 raise
             self.sender.complain("only this client is paused until a node responds", error)
-        result = call.undecided(self.settings.on_failure == "allow")
-        result.paused_for = max(self.pauses.end(call, 0) - time.monotonic(), 0)
+            result = call.undecided(self.settings.on_failure == "allow")
+        if result.degraded:
+            result.paused_for = self.pauses.hold(call, began, result.paused_for)
         return result
 
-    def _send_pause(self, call: Call, end: float) -> Steps[Result]:
-        result = yield from self.sender.in_turn(call)
-        self.pauses.release(call, end)
-        for bucket, part in zip(call.buckets, call.parts(result)):
-            if part.degraded and part.paused_for:  # the node may fail before it reaches the owner
-                self.pauses.hold(bucket, min(end, time.monotonic() + part.paused_for))
-        return result
-
-    def _deliver_pause(self, call: Call, end: float) -> Steps[bool]:
-        call.mode["pause_ms"] = left = math.ceil((end - time.monotonic()) * 1000)
-        try:
-            if left > 0:
-                yield from self._send_pause(call, end)
-        except Unavailable:
-            return False
-        except Refused as error:
-            self.pauses.release(call, end)
-            self.sender.complain("a pause was refused after an outage", error)
-        return True
+    def _stays_held(self, call: Call) -> Steps[bool]:
+        """Sends what is left of the pauses that hold up a check. Those that an owner confirms, or a node refuses, are no longer held."""
+        while held := self.pauses.holding(call):
+            try:
+                if (yield from self.sender.in_turn(held.rest())).degraded:
+                    return True
+            except Unavailable:
+                return True
+            except Refused as error:
+                self.sender.complain("a pause was refused after an outage", error)
+            self.pauses.release(held)
+        return False
 
     def _undo_if_late(self, call: Call, exchange: Exchange) -> Steps[None]:
         """Undoes a take that the node had applied before it could see that its caller has given up."""

@@ -8,13 +8,14 @@ import time
 from collections.abc import Mapping
 from dataclasses import dataclass
 from email.message import Message
+from typing import cast
 
 from ._check import Call, Keys, Limits, Result
 from ._errors import duration
 from ._retry_after import retry_after
 
 LONGEST_PAUSE = 24 * 3600  # seconds; the limit's max_pause caps it further
-LONGEST_HOLD = 600  # seconds for which a client pauses itself, since it knows neither max_pause nor of an unlock
+LONGEST_HOLD = 600  # seconds for which a client pauses itself, since it does not know max_pause
 MAX_PAUSES = 4096
 
 Length = float | str | Mapping[str, object] | Message  # seconds, the text of Retry-After, or the headers of a response
@@ -50,30 +51,45 @@ class _Pause:
     end: float
 
 
+@dataclass(frozen=True, slots=True)
+class Held:
+    """A pause of this client that no owner has confirmed. It denies checks, whatever the nodes would respond."""
+
+    call: Call
+    end: float
+
+    def rest(self) -> Call:
+        call = self.call
+        return pause_call(call.limits, call.keys, max(self.end - time.monotonic(), 0), call.plan, call.anchor_day)
+
+
 class Pauses:
     """Has the pauses that responses have shown, by limit and key: a pause holds for all plans."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()  # guards the changes of _known and _held
         self._known: dict[tuple[str, str], _Pause] = {}  # the oldest comes first
-        self._held: dict[tuple[str, str], float] = {}  # the ends of its own pauses that no owner has confirmed
+        self._held: dict[tuple[str, str], Held] = {}
 
-    def hold(self, bucket: tuple[str, str], end: float) -> None:
-        """Pauses a bucket in this client, whatever the nodes respond to checks."""
+    def hold(self, call: Call, began: float, capped: float = 0) -> float:
+        """Returns the seconds that are left of the pause. capped is its length according to a node, if one has said."""
+        held = Held(call, began + min(capped or cast(int, call.mode["pause_ms"]) / 1000, LONGEST_HOLD))
         with self._lock:
-            self._held[bucket] = max(self._held.pop(bucket, -math.inf), min(end, time.monotonic() + LONGEST_HOLD))
-            if len(self._held) > MAX_PAUSES:
+            self._held |= {bucket: held for bucket in call.buckets if self._held.get(bucket, held).end <= held.end}
+            while len(self._held) > MAX_PAUSES:
                 del self._held[next(iter(self._held))]
+        return max(held.end - time.monotonic(), capped)
 
-    def release(self, call: Call, end: float) -> None:
-        """Leaves the pauses up to that end to the nodes."""
+    def release(self, held: Held) -> None:
         with self._lock:
-            for bucket in call.buckets:
-                if self._held.get(bucket, math.inf) <= end:
-                    del self._held[bucket]
+            self._held = {bucket: other for bucket, other in self._held.items() if other is not held}
 
-    def holds(self, call: Call) -> bool:
-        return bool(self._held) and any(self._held.get(bucket, -math.inf) > time.monotonic() for bucket in call.buckets)
+    def holding(self, call: Call) -> Held | None:
+        """Returns a held pause that denies a check."""
+        if not self._held:
+            return None
+        found = (self._held.get(bucket) for bucket, cost in zip(call.buckets, call.costs) if cost)
+        return next((held for held in found if held and held.end > time.monotonic()), None)
 
     def learn(self, call: Call, result: Result, sent: float) -> None:
         """Takes the response to a request that was sent at that time."""
@@ -100,8 +116,7 @@ class Pauses:
     def end(self, call: Call, at: int) -> float:
         """Returns when the pause of one limit ends or has ended, or minus infinity."""
         bucket = call.limits[at], call.keys[at]
-        known = self._known.get(bucket)
-        return max(known.end if known else -math.inf, self._held.get(bucket, -math.inf))
+        return max(pause.end if pause else -math.inf for pause in (self._known.get(bucket), self._held.get(bucket)))
 
     def denial(self, call: Call, delay: float = 0) -> Result | None:
         """Returns the denial of a call that would start inside a pause, after so many seconds."""

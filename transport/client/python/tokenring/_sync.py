@@ -85,8 +85,8 @@ class Client(ClientBase):
         Retry-After, as seconds or as a date. If neither is usable, the pause lasts one second. The limit's max_pause caps it, and of
         several limits those that have one are paused.
 
-        If the key's owner does not respond, this client pauses itself for up to 10 minutes, the owner gets the pause later, and the result
-        is degraded. With on_failure="raise", it also raises Unavailable if no node responds.
+        If the key's owner does not respond, this client pauses itself for up to 10 minutes, and the result is degraded. Its checks of
+        the key repeat the pause until the owner has it. With on_failure="raise", it also raises Unavailable if no node responds.
         """
         return self._run(self._core.pause(pause_call(limit, key, duration, plan, anchor_day)))
 
