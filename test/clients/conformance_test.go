@@ -173,7 +173,7 @@ func estimates(t *testing.T, c client, n *harness.Node) {
 			t.Fatalf("settling at %d: %+v, expected %d used in all", used, r, total)
 		}
 	}
-	if c.name != "go" && c.settle(last, "tokens", 2000).Failure != "invalid_argument" { // in Go, the caller settles
+	if c.name != "go" && c.settle(last, "tokens", 2000).Failure != "invalid_argument" { // an Answer of Go is a value, and has no state
 		t.Error("an estimate was settled twice")
 	}
 	c.call("refund", check{Limit: "tokens", Key: "llm", Cost: cost(130)})

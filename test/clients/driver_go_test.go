@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"runtime"
-	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -68,7 +67,16 @@ func (g *goDriver) run(c command) reply {
 		defer cancel()
 		return replyOf(goclient.Answer{}, cl.Close(ctx))
 	case "wait":
-		return replyOf(cl.WaitCheck(ctx, check))
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		if c.CancelMS > 0 {
+			time.AfterFunc(time.Duration(c.CancelMS)*time.Millisecond, cancel)
+		}
+		a, err := cl.WaitCheck(ctx, check)
+		g.kept.Store(c.ID, estimate{check, a})
+		return replyOf(a, err)
+	case "pause":
+		check.Look, check.Pause = true, time.Duration(c.PauseMS)*time.Millisecond
 	case "enter":
 		return g.enter(cl, c.ID, check)
 	case "leave":
@@ -76,11 +84,7 @@ func (g *goDriver) run(c command) reply {
 		return reply{}
 	case "settle":
 		e := earlier.(estimate)
-		due := c.Used - e.check.Costs[slices.Index(e.check.Limits, sent.Limit)]
-		check = goclient.Check{Limit: sent.Limit, Key: e.check.Key, Plan: e.check.Plan, Cost: due, Look: due == 0, Charge: due > 0}
-		if due < 0 {
-			check.Period = e.answer.Period
-		}
+		return replyOf(cl.Settle(ctx, e.check, e.answer, sent.Limit, c.Used))
 	case "refund":
 		check.Cost = -check.Cost
 	}
@@ -133,6 +137,8 @@ func replyOf(a goclient.Answer, err error) reply {
 		r.Failure = refusal.Code
 	} else if errors.Is(err, goclient.ErrNever) || errors.Is(err, goclient.ErrWaitTooLong) {
 		r.Failure = "limited"
+	} else if errors.Is(err, context.Canceled) {
+		r.Failure = "cancelled"
 	} else if err != nil {
 		r.Failure = "unavailable"
 	}
@@ -142,7 +148,7 @@ func replyOf(a goclient.Answer, err error) reply {
 func answerOf(a goclient.Answer) harness.Answer {
 	h := harness.Answer{
 		Allowed: a.Allowed, Limit: a.Limit, Key: a.Key, Burst: a.Burst, Remaining: a.Remaining, RetryAfterMS: a.RetryAfter.Milliseconds(),
-		Degraded: a.Degraded, Used: a.Used, Plan: a.Plan, Locked: a.Locked, Period: a.Period,
+		Degraded: a.Degraded, Used: a.Used, Plan: a.Plan, Locked: a.Locked, Period: a.Period, PausedForMS: a.PausedFor.Milliseconds(),
 	}
 	if a.RetryAfter == goclient.Never {
 		h.RetryAfterMS = -1

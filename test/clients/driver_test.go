@@ -36,6 +36,7 @@ type command struct {
 
 	PauseMS   int64 `json:"pause_ms"`
 	Cancelled bool  `json:"cancelled,omitempty"` // its context or its task is cancelled
+	CancelMS  int64 `json:"cancel_ms,omitempty"` // after which a wait is cancelled, without a deadline that the client could see
 
 	URLs      []string `json:"urls,omitempty"`
 	Policy    string   `json:"policy,omitempty"`
@@ -52,7 +53,7 @@ type command struct {
 type reply struct {
 	ID int64 `json:"id"`
 	harness.Answer
-	Failure string `json:"failure"` // limited, unavailable, in doubt, or the code of a refusal
+	Failure string `json:"failure"` // limited, cancelled, unavailable, in doubt, or the code of a refusal
 }
 
 // A driver runs commands in one language, concurrently.

@@ -3,6 +3,7 @@
 package clients
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
 	"slices"
@@ -33,6 +34,12 @@ func releasedProject(t *testing.T) packages.Project {
 	return packages.LinkedTo(t, released.Source(t, "72a1f5d"), dir, "httpx")
 }
 
+func replaceIn(t *testing.T, file, before, after string) {
+	text, err := os.ReadFile(file)
+	must(t, err)
+	must(t, os.WriteFile(file, bytes.Replace(text, []byte(before), []byte(after), 1), 0o600))
+}
+
 // The tests of the released packages are programs that were written against them.
 func TestReleasedPrograms(t *testing.T) {
 	long.Only(t)
@@ -46,6 +53,9 @@ func TestReleasedPrograms(t *testing.T) {
 		t.Run(commit, func(t *testing.T) {
 			n, dir := startNode(t), t.TempDir()
 			must(t, os.CopyFS(dir, os.DirFS(filepath.Join(released.Source(t, commit), "test/clients/testdata"))))
+			// v0.5.0 expects an error from a pause in an outage. That was a fault under every policy but this one.
+			replaceIn(t, filepath.Join(dir, "python_test.py"), `both = FakeClient({"tokens": 10}`, `both = FakeClient({"tokens": 10}, on_failure="raise"`)
+			replaceIn(t, filepath.Join(dir, "nodejs_test.mjs"), `{ tokens: 10 }, logger }), both`, `{ tokens: 10 }, logger, onFailure: "throw" }), both`)
 			p := packages.Linked(t, dir, "fastapi", "httpx", "flask", "django")
 			p.Env = append(p.Env, "NODE=http://"+n.HTTP)
 			python := append([]string{p.Python, "python_test.py"}, selection...)

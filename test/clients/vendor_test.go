@@ -169,14 +169,21 @@ func failedPauses(t *testing.T, c client, n *harness.Node) {
 	if r := b.connect(c.driver, "raise", 2).pause(one, time.Hour); r.Failure != "" || r.PausedForMS == 0 || b.lose.Load() != nil {
 		t.Errorf("a pause whose response was lost: %+v, expected a repeat", r)
 	}
+	b.lose.Store(new(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, `{"allowed":true,"degraded":true}`)
+	})))
+	holder := b.connect(c.driver, "raise", 1)
+	holder.pause(one, time.Hour)
+	n.Command("key", "reset", "hourly", c.key("failed"))
+	if r := holder.call("check", one); r.Allowed || r.PausedForMS == 0 {
+		t.Errorf("after a degraded pause that the owner does not have: %+v", r)
+	}
 	b.down.Store(true)
-	for _, policy := range []string{"allow", "deny", "raise"} {
-		if r := b.connect(c.driver, policy, 1).pause(one, time.Hour); r.Failure != "in doubt" {
-			t.Errorf("%s, and a balancer without nodes: %+v", policy, r)
-		}
+	if r := b.connect(c.driver, "raise", 1).pause(one, time.Hour); r.Failure != "in doubt" {
+		t.Errorf("a balancer without nodes: %+v", r)
 	}
 	b.Close()
-	if r := b.connect(c.driver, "allow", 1).pause(one, time.Hour); r.Failure != "unavailable" {
+	if r := b.connect(c.driver, "raise", 1).pause(one, time.Hour); r.Failure != "unavailable" {
 		t.Errorf("no node: %+v", r)
 	}
 }

@@ -72,7 +72,7 @@ func (c *Client) askOnce(ctx context.Context, begin time.Time, checks []Check, a
 			open = append(open, i)
 		}
 	}
-	if c.local != nil {
+	if c.local != nil && len(open) > 0 {
 		c.askLocal(ctx, checks, answers, open)
 		c.pauses.learn(checks, answers, begin)
 		return outcome{}

@@ -60,6 +60,16 @@ func TestOnlyTheOwnerEndsAKnownPause(t *testing.T) {
 	})
 }
 
+func TestDegradedPauseIsHeld(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := NewLocal(fixedNode{&tokenringv1.CheckResponse{Node: "a", Allowed: true, Degraded: true, CanPause: true}}, Config{})
+		paused, err := c.Pause(t.Context(), "api", "k", time.Minute)
+		if a, _ := c.Allow(t.Context(), "api", "k"); err != nil || paused.PausedFor != time.Minute || a.Allowed || a.RetryAfter != time.Minute {
+			t.Errorf("%+v, %v, and then %+v", paused, err, a)
+		}
+	})
+}
+
 func TestPausesAndColocationsAreBounded(t *testing.T) {
 	c := NewLocal(fixedNode{&tokenringv1.CheckResponse{Node: "a", PausedForMs: 1000}}, Config{})
 	r := routes{colocations: map[string]string{}}

@@ -36,6 +36,7 @@ function start(c) {
   if (c.op === "leave") return slots.get(c.of)();
   if (c.op === "settle") return client.settle(results.get(c.of), c.used ?? 0, { limit: sent.limit });
   if (c.op === "pause") return client.pause({ ...check, duration: c.pause_ms });
+  if (c.cancel_ms) check.signal = AbortSignal.timeout(c.cancel_ms);
   return client[c.op](check);
 }
 
@@ -52,6 +53,7 @@ createInterface({ input: process.stdin }).on("line", async (line) => {
   } catch (error) {
     if (error instanceof RateLimited) reply = { ...describe(error.result), failure: "limited" };
     else if (error instanceof Unavailable) reply = { failure: error.inDoubt ? "in doubt" : "unavailable" };
+    else if (["AbortError", "TimeoutError"].includes(error.name)) reply = { failure: "cancelled" };
     else reply = { failure: error instanceof Refused ? error.code : String(error.stack) };
   }
   console.log(JSON.stringify({ ...reply, id: c.id }));

@@ -80,6 +80,8 @@ def respond(c, outcome):
         reply |= describe(outcome.result) | {"failure": "limited"}
     elif isinstance(outcome, tokenring.Unavailable):
         reply["failure"] = "in doubt" if outcome.in_doubt else "unavailable"
+    elif isinstance(outcome, asyncio.TimeoutError):
+        reply["failure"] = "cancelled"
     elif isinstance(outcome, Exception):
         reply["failure"] = outcome.code if isinstance(outcome, tokenring.Refused) else repr(outcome)
     with printing:
@@ -106,6 +108,8 @@ async def run_async(c):
         outcome = start(c)
         if c.get("cancelled"):
             outcome = asyncio.to_thread(asyncio.run, cancel(outcome))
+        if ms := c.get("cancel_ms"):
+            outcome = asyncio.wait_for(outcome, ms / 1000)
         respond(c, await outcome if asyncio.iscoroutine(outcome) else outcome)
     except Exception as error:
         respond(c, error)
