@@ -218,6 +218,7 @@ type Client struct {
 	quotas     quotas
 	turns      turns
 	pacer      pacer
+	cancelled  cancellations
 	waiting    waitlist.List
 	started    atomic.Bool
 	closed     atomic.Bool

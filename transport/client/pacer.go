@@ -51,9 +51,9 @@ func (p *pacer) isPossible(c *Check) bool {
 	return true
 }
 
-// reserve returns the wait for a check that a failure policy has allowed with this answer: until its last limit has the
-// tokens. If that is longer than left, it reserves nothing.
-func (p *pacer) reserve(c *Check, a *Answer, known *pauses, left time.Duration) (time.Duration, error) {
+// reserve sets the wait for a check that a failure policy has allowed with this answer: until its last limit has the
+// tokens. If that is longer than left, it reserves nothing, and denies the answer.
+func (p *pacer) reserve(c *Check, a *Answer, known *pauses, left time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	type charge struct {
@@ -68,7 +68,8 @@ func (p *pacer) reserve(c *Check, a *Answer, known *pauses, left time.Duration) 
 			continue
 		}
 		if b.burst > 0 && cost > b.burst {
-			return 0, hopeless(&Answer{Limit: c.limitAt(i), Burst: b.burst}, cost, Never, left)
+			a.deny(c.limitAt(i), b.burst, Never)
+			return
 		}
 		pauseEnd := known.endOf(c.bucketAt(i))
 		own := pauseEnd.Sub(now)
@@ -81,8 +82,9 @@ func (p *pacer) reserve(c *Check, a *Answer, known *pauses, left time.Duration) 
 		}
 		if own > wait {
 			wait = own
-			if err := hopeless(&Answer{Limit: c.limitAt(i)}, cost, wait, left); err != nil {
-				return 0, err
+			if wait > max(left, 0) {
+				a.deny(c.limitAt(i), b.burst, wait)
+				return
 			}
 		}
 	}
@@ -90,7 +92,12 @@ func (p *pacer) reserve(c *Check, a *Answer, known *pauses, left time.Duration) 
 	for _, charged := range charges {
 		charged.bucket.full = later(charged.bucket.full, now.Add(wait)).Add(charged.worth)
 	}
-	return wait, nil
+	a.Wait = wait
+}
+
+func (a *Answer) deny(limit string, burst int64, retry time.Duration) {
+	a.Allowed, a.Wait = false, 0
+	a.Limit, a.Burst, a.RetryAfter = limit, burst, retry
 }
 
 // timesOf returns in which time the whole bucket refills, and in which a cost does.

@@ -128,8 +128,9 @@ func TestAbandonedReservationInsideAPauseStaysUnused(t *testing.T) {
 		if _, err := c.WaitCheck(t.Context(), hasty); !errors.Is(err, client.ErrWaitTooLong) || time.Since(begin) > 0 {
 			t.Errorf("a caller that cannot wait for the pause: %v after %v", err, time.Since(begin))
 		}
-		if got := timesOf(t, c, call(100))[0]; got != 2490 || w.checks.Load() != 3 {
-			t.Errorf("a start after %d ms with %d checks, expected 2490 with 3", got, w.checks.Load())
+		// This caller checks once before it has outlived the cancelled one. Then it reserves and peeks.
+		if got := timesOf(t, c, call(100))[0]; got != 2490 || w.checks.Load() != 4 {
+			t.Errorf("a start after %d ms with %d checks, expected 2490 with 4", got, w.checks.Load())
 		}
 	})
 }
@@ -233,6 +234,16 @@ func TestRoundTripperPausesAfterA503WithATime(t *testing.T) {
 			if got := pausedAfter(t.Context(), t, c, check, vendorWith(503, "Retry-After", after)); got != paused {
 				t.Errorf("%q: paused for %v, expected %v", after, got, paused)
 			}
+		}
+	})
+}
+
+func TestRoundTripperPausesInAnOutage(t *testing.T) {
+	withOutage(t, client.Allow, func(t *testing.T, c *client.Client, stop func()) {
+		stop()
+		pausedAfter(t.Context(), t, c, call(1), vendorWith(429, "Retry-After", "30"))
+		if got := timesOf(t, c, call(1))[0]; got < 29_000 || got > 32_000 {
+			t.Errorf("the next call starts after %d ms, expected the pause", got)
 		}
 	})
 }

@@ -44,7 +44,9 @@ func (c *Client) WaitN(ctx context.Context, limit, key string, n int64) error {
 //
 // It returns an error at once, and takes nothing, if ctx is done, if a cost exceeds its burst ([ErrNever]), or if the wait
 // would pass the deadline or check.MaxWait ([ErrWaitTooLong]). If ctx ends during the sleep, it returns the error of ctx.
-// The reservation is not refunded then, but its start time goes to a later call of this client with the same key and costs.
+// The reservation is not refunded then, but its start time goes to a later call of this client whose costs it covers. For a
+// minute, calls also reserve only half as far ahead as the cancelled one has waited, until they have waited longer themselves.
+//
 // Quotas, windows and concurrency limits have no reservations, and get an [*Error]. So do several limits that are not
 // colocated, in Redis mode, or on nodes that are too old.
 //
@@ -70,7 +72,7 @@ func (c *Client) WaitCheck(ctx context.Context, check Check) (Answer, error) {
 	case check.MaxWait < 0:
 		return Answer{}, &Error{invalidArgument, fmt.Sprintf("MaxWait: %v is negative: expected a duration, or 0 for no bound", check.MaxWait)}
 	}
-	w := waiter{c: c, check: check, ids: ratesOf(&check), bounded: ctx}
+	w := waiter{c: c, check: check, ids: ratesOf(&check), bounded: ctx, began: time.Now()}
 	if check.MaxWait > 0 {
 		var cancel context.CancelFunc
 		w.bounded, cancel = context.WithTimeout(ctx, check.MaxWait)
@@ -78,6 +80,9 @@ func (c *Client) WaitCheck(ctx context.Context, check Check) (Answer, error) {
 	}
 	for {
 		a, err := w.waitOnce(ctx)
+		if w.queued && errors.Is(err, context.Canceled) {
+			c.cancelled.add(w.ids, time.Since(w.began))
+		}
 		// A start inside a pause would only earn another 429.
 		if err != nil || !time.Now().Before(c.pauses.earliestStart(&check)) {
 			return a, err
@@ -92,17 +97,13 @@ func (w *waiter) waitOnce(ctx context.Context) (Answer, error) {
 	if err != nil {
 		return a, err
 	}
-	if a.Degraded {
-		a.Wait, err = w.c.pacer.reserve(&w.check, &a, &w.c.pauses, timeLeft(w.bounded))
-	} else {
-		w.c.pacer.learn(&w.check, &a)
-	}
-	if err != nil {
-		a.Allowed = false
-		return a, err
+	if a.Wait > 0 {
+		// With a lockout, a horizon would lock the key.
+		w.queued = !slices.ContainsFunc(w.check.partsOf(&a), keepsRepeats)
 	}
 	if w.ticket == nil && a.Wait > 0 {
-		w.ticket = w.c.waiting.Join(w.line(&a), a.Wait)
+		line, costs := w.line(&a)
+		w.ticket = w.c.waiting.Join(line, a.Wait, costs...)
 	}
 	return a, w.await(ctx, a.canPause && a.Wait > longestBlindSleep)
 }
@@ -137,28 +138,32 @@ type waiter struct {
 	bounded context.Context
 	endTurn func()           // nil unless it is the turn of this waiter
 	ticket  *waitlist.Ticket // nil until it has a start time to wait for
+	began   time.Time
+	queued  bool // it has met a queue of reservations, so its cancellation is a lesson for later calls
 }
 
-// line names the reservations that can replace that of this waiter: those of the same limits in any order, with the same costs.
-func (w *waiter) line(a *Answer) waitlist.Line {
-	line := waitlist.Line{Key: w.check.keyAt(0)}
+// line names the reservations that can replace that of this waiter: those of the same limits in any order, if they cover its costs.
+func (w *waiter) line(a *Answer) (line waitlist.Line, costs []int64) {
+	line.Key = w.check.keyAt(0)
 	parts := w.check.partsOf(a)
 	var names []string
 	for _, id := range w.ids {
 		i := max(slices.Index(w.check.Limits, id.limit), 0)
 		names = append(names, id.limit)
-		line.Terms += fmt.Sprintln(w.check.costAt(i), parts[i].Burst, parts[i].FillTime)
+		costs = append(costs, w.check.costAt(i))
+		line.Terms += fmt.Sprintln(parts[i].Burst, parts[i].FillTime)
 	}
 	line.Limit = strings.Join(names, ",")
-	return line
+	return line, costs
 }
 
 // standby turns a denial into a reservation, if another caller has abandoned one.
-func (w *waiter) standby(a *Answer) bool {
+func (w *waiter) standby(a *Answer, within time.Duration) bool {
 	if a.Degraded || a.Locked {
 		return false
 	}
-	w.ticket = w.c.waiting.Standby(w.line(a), w.check.MaxWait)
+	line, costs := w.line(a)
+	w.ticket = w.c.waiting.Standby(line, min(within, a.RetryAfter), costs...)
 	if w.ticket == nil {
 		return false
 	}
@@ -234,27 +239,48 @@ func (w *waiter) reserve(ctx context.Context) (Answer, error) {
 		}
 	}
 	for denials := 1; ; denials++ {
+		patience := w.c.cancelled.patience(w.ids, time.Since(w.began))
+		horizon := max(patience-time.Since(w.began), 0) / 2 // the other half is for slow responses and late timers
+		within := reservable(ctx, min(timeLeft(w.bounded), bucket.LongestWait))
 		// Even the shortest wait makes a node refuse a limit that has no reservations.
-		w.check.MaxWait = max(reservable(ctx, min(timeLeft(w.bounded), bucket.LongestWait)), time.Millisecond)
+		w.check.MaxWait = max(min(within, horizon), time.Millisecond)
 		a, err := w.c.Check(ctx, w.check)
 		switch {
 		case err != nil && ctx.Err() != nil:
 			return a, ctx.Err()
-		case err != nil || a.Allowed:
+		case err != nil:
 			return a, err
-		case a.Node == "" && w.c.closed.Load():
+		case a.Allowed && a.Degraded:
+			w.c.pacer.reserve(&w.check, &a, &w.c.pauses, min(timeLeft(w.bounded), horizon))
+		case !a.Allowed && a.Node == "" && w.c.closed.Load():
 			return a, errClosed
-		case w.standby(&a):
+		default:
+			w.c.pacer.learn(&w.check, &a)
+		}
+		if a.Allowed || w.standby(&a, within) {
 			return a, nil
 		}
-		w.c.pacer.learn(&w.check, &a)
 		if err := hopeless(&a, w.check.costOf(&a), a.RetryAfter, timeLeft(w.bounded)); err != nil {
 			return a, err
 		}
-		if err := w.backOff(&a, denials); err != nil {
+		if tooFar := patience != forever && a.RetryAfter > horizon; tooFar && !a.Locked {
+			err = w.stepAside(a.RetryAfter, patience)
+		} else {
+			err = w.backOff(&a, denials)
+		}
+		if err != nil {
 			return a, w.ended(ctx)
 		}
 	}
+}
+
+// stepAside lets younger calls go first, until this one has outlived the cancelled ones or its tokens may be there.
+func (w *waiter) stepAside(retry, patience time.Duration) error {
+	w.queued = true
+	w.leave()
+	proof := outlived(outlived(patience)) - time.Since(w.began)
+	again := min(max(retry, time.Since(w.began)/4), retry/2+timeLeft(w.bounded)/2, longestPausedSleep) // older calls check less often
+	return sleep(w.bounded, min(proof, again))
 }
 
 // ended returns the error for a waiter whose time has run out between checks.
@@ -336,7 +362,7 @@ func timeLeft(ctx context.Context) time.Duration {
 	if deadline, ok := ctx.Deadline(); ok {
 		return time.Until(deadline)
 	}
-	return 1<<63 - 1
+	return forever
 }
 
 // sleep returns after d or when ctx ends, with the error of ctx.

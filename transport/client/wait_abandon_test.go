@@ -2,12 +2,15 @@ package client_test
 
 import (
 	"context"
+	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/tokenring/tokenring/node/protocol"
 	"github.com/tokenring/tokenring/transport/client"
 )
 
@@ -43,6 +46,56 @@ func TestCancelledWaitsDoNotStarveOthers(t *testing.T) {
 			if t.Logf("%d processes: %d served in a minute", processes, len(starts)); len(starts) < 240 {
 				t.Error("expected at least 240")
 			}
+		})
+	}
+}
+
+// Callers ask for five times the rate, each with another cost. Every 10 s, a patient one calls through each of two clients.
+func TestCancelledWaitsOfDifferentCosts(t *testing.T) {
+	const file = `limits:
+  - {name: tokens, rate: 10000/s, burst: 1000, max_wait: 1m}
+  - {name: requests, rate: 100/s, max_wait: 1m, colocate_with: tokens}`
+	cancelAfter := func(ctx context.Context, d time.Duration) (context.Context, func()) {
+		ctx, cancel := context.WithTimeout(ctx, time.Hour)
+		time.AfterFunc(d, cancel)
+		return ctx, cancel
+	}
+	for name, bound := range map[string]func(context.Context) (context.Context, func()){
+		"deadline":  func(ctx context.Context) (context.Context, func()) { return context.WithTimeout(ctx, time.Second) },
+		"cancelled": func(ctx context.Context) (context.Context, func()) { return cancelAfter(ctx, time.Second) },
+		"at random": func(ctx context.Context) (context.Context, func()) { return cancelAfter(ctx, rand.N(2*time.Second)) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			n, port := nodeWithOwners(t, file, soleOwner{})
+			n.SetProtocol(protocol.Pauses)
+			clients := []*client.Client{client.NewLocal(port, client.Config{}), client.NewLocal(port, client.Config{})}
+			var used atomic.Int64
+			var callers sync.WaitGroup
+			for i := range 4000 {
+				callers.Go(func() {
+					ctx, cancel := bound(t.Context())
+					defer cancel()
+					cost := 1 + rand.Int64N(1000)
+					if _, err := clients[0].WaitCheck(ctx, call(cost)); err == nil {
+						used.Add(cost)
+					}
+				})
+				if i%500 == 499 {
+					callers.Go(func() {
+						begin := time.Now()
+						if _, err := clients[i/500%2].WaitCheck(t.Context(), call(1000)); err != nil || time.Since(begin) > 10*time.Second {
+							t.Errorf("%s: a patient caller has waited for %v: %v", name, time.Since(begin), err)
+						}
+						used.Add(1000)
+					})
+				}
+				time.Sleep(10 * time.Millisecond)
+			}
+			percent := used.Load() / 4000
+			if t.Logf("%s: %d %% of the rate", name, percent); percent < 75 || percent > 100 {
+				t.Error("expected 75 to 100 %")
+			}
+			callers.Wait()
 		})
 	}
 }

@@ -266,11 +266,12 @@ func TestAbandonedReservationOfSeveralLimits(t *testing.T) {
 		check client.Check
 		start int64
 	}{
-		"the same costs":       {call(100), 1000},
-		"in another order":     {client.Check{Limits: []string{"tokens", "requests"}, Costs: []int64{100, 1}, Key: "k"}, 1000},
-		"denied for its wait":  {client.Check{Limits: []string{"requests", "tokens"}, Costs: []int64{1, 100}, Key: "k", MaxWait: time.Second}, 1000},
-		"a larger second cost": {call(200), 3000},
-		"another limit":        {client.Check{Limits: []string{"brief", "tokens"}, Costs: []int64{0, 100}, Key: "k"}, 2000},
+		"the same costs":        {call(100), 1000},
+		"in another order":      {client.Check{Limits: []string{"tokens", "requests"}, Costs: []int64{100, 1}, Key: "k"}, 1000},
+		"denied for its wait":   {client.Check{Limits: []string{"requests", "tokens"}, Costs: []int64{1, 100}, Key: "k", MaxWait: time.Second}, 1000},
+		"a smaller second cost": {call(50), 1000},
+		"a larger second cost":  {call(200), 3000},
+		"another limit":         {client.Check{Limits: []string{"brief", "tokens"}, Costs: []int64{0, 100}, Key: "k"}, 2000},
 	} {
 		withVendor(t, func(t *testing.T, c *client.Client, _ *wire) {
 			abandon(t, c)

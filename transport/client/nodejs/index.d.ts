@@ -28,7 +28,7 @@ export interface Refund extends Omit<Check, "dryRun"> {
 export interface Wait extends Pick<Check, "limit" | "key" | "cost" | "plan"> {
   /** The longest wait for tokens. By default there is no bound. The client's timeout bounds each check. */
   timeout?: number;
-  /** Ends the wait. Tokens that are reserved already are not refunded. */
+  /** Ends the wait. Tokens that are reserved already are not refunded, but a later wait of this client may use them. */
   signal?: AbortSignal;
 }
 

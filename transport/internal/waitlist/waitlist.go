@@ -31,7 +31,8 @@ type Line struct {
 	// The parameters of the rate, so that a vacancy does not outlast an edit or a change of plan.
 	Burst    int64
 	FillTime time.Duration
-	// Terms replaces the three numbers if Limit names several limits. It is any text that has them for each limit.
+	// Terms replaces the three numbers if Limit names several limits. It is any text that has the parameters of each limit.
+	// The costs are then arguments of Join and Standby.
 	Terms string
 }
 
@@ -48,9 +49,20 @@ type List struct {
 
 type queue struct {
 	line    Line
-	tickets list.List   // of *Ticket, in the order of their arrival
-	vacant  []time.Time // ascending
-	timer   *time.Timer // fires at vacant[0]; nil before the first vacancy
+	tickets list.List     // of *Ticket, in the order of their arrival
+	vacant  []reservation // ascending
+	timer   *time.Timer   // fires at vacant[0]; nil before the first vacancy
+}
+
+type reservation struct {
+	start time.Time
+	costs []int64
+}
+
+func (r reservation) compare(t time.Time) int { return r.start.Compare(t) }
+
+func (r reservation) covers(costs []int64) bool {
+	return slices.EqualFunc(r.costs, costs, func(reserved, needed int64) bool { return reserved >= needed })
 }
 
 // A Ticket is one waiting caller, which has to call either Use or Abandon.
@@ -58,12 +70,14 @@ type Ticket struct {
 	list  *List
 	queue *queue
 	place *list.Element
-	start time.Time
+	needs []int64
+	reservation
 	timer *time.Timer // fires at start
 }
 
-// Join returns a ticket for a reservation that starts after a wait.
-func (l *List) Join(line Line, wait time.Duration) *Ticket {
+// Join returns a ticket for a reservation that starts after a wait. Costs that are not part of the line may differ
+// between its tickets: a vacancy goes to one whose costs it covers.
+func (l *List) Join(line Line, wait time.Duration, costs ...int64) *Ticket {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	q := l.queues[line]
@@ -74,24 +88,27 @@ func (l *List) Join(line Line, wait time.Duration) *Ticket {
 		q = &queue{line: line}
 		l.queues[line] = q
 	}
-	return l.issue(q, time.Now().Add(wait))
+	return l.issue(q, reservation{time.Now().Add(wait), costs}, costs)
 }
 
 // Standby returns a ticket for a caller that got no reservation, or nil if no vacancy starts within maxWait. It takes the
 // last one that does, since the earlier ones go to the newest tickets anyway.
-func (l *List) Standby(line Line, maxWait time.Duration) *Ticket {
+func (l *List) Standby(line Line, maxWait time.Duration, costs ...int64) *Ticket {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	q := l.queues[line]
 	if q == nil {
 		return nil
 	}
-	within, _ := slices.BinarySearchFunc(q.vacant, time.Now().Add(maxWait+1), time.Time.Compare)
-	if within == 0 || !l.isUsable(q, q.vacant[within-1]) {
+	within, _ := slices.BinarySearchFunc(q.vacant, time.Now().Add(maxWait+1), reservation.compare)
+	for within > 0 && !q.vacant[within-1].covers(costs) {
+		within--
+	}
+	if within == 0 || !l.isUsable(q, q.vacant[within-1].start) {
 		return nil
 	}
 	defer l.update(q)
-	return l.issue(q, l.occupy(q, within-1))
+	return l.issue(q, l.occupy(q, within-1), costs)
 }
 
 // Due returns a channel that receives a value when the caller may start.
@@ -117,7 +134,7 @@ func (t *Ticket) end(unused bool) {
 	t.timer.Stop()
 	t.queue.tickets.Remove(t.place)
 	if unused && !t.start.Before(time.Now()) {
-		l.vacate(t.queue, t.start)
+		l.vacate(t.queue, t.reservation)
 	}
 	l.update(t.queue)
 }
@@ -129,17 +146,16 @@ func (l *List) promote(q *queue) {
 	if len(q.vacant) == 0 { // the timer was stopped too late, and the line may have another queue by now
 		return
 	}
-	next := q.tickets.Back()
-	for now := time.Now(); len(q.vacant) > 0 && !q.vacant[0].After(now); {
-		start := l.occupy(q, 0)
-		if !l.isUsable(q, start) {
+	for now := time.Now(); len(q.vacant) > 0 && !q.vacant[0].start.After(now); {
+		vacancy := l.occupy(q, 0)
+		if !l.isUsable(q, vacancy.start) {
 			continue
 		}
-		for ; next != nil; next = next.Prev() {
+		for next := q.tickets.Back(); next != nil; next = next.Prev() {
 			// Stop fails if the caller has been woken for its own start time.
-			if t := next.Value.(*Ticket); t.start.After(now) && t.timer.Stop() {
-				l.vacate(q, t.start)
-				t.start = start
+			if t := next.Value.(*Ticket); t.start.After(now) && vacancy.covers(t.needs) && t.timer.Stop() {
+				l.vacate(q, t.reservation)
+				t.reservation = vacancy
 				t.timer.Reset(0)
 				break
 			}
@@ -154,25 +170,25 @@ func (l *List) isUsable(q *queue, start time.Time) bool {
 	return l.NotBefore == nil || !start.Before(l.NotBefore(q.line))
 }
 
-func (l *List) issue(q *queue, start time.Time) *Ticket {
-	t := &Ticket{list: l, queue: q, start: start, timer: time.NewTimer(time.Until(start))}
+func (l *List) issue(q *queue, r reservation, needs []int64) *Ticket {
+	t := &Ticket{list: l, queue: q, needs: needs, reservation: r, timer: time.NewTimer(time.Until(r.start))}
 	t.place = q.tickets.PushBack(t)
 	return t
 }
 
-func (l *List) vacate(q *queue, start time.Time) {
+func (l *List) vacate(q *queue, r reservation) {
 	if l.vacancies < mostVacancies && len(q.vacant) < mostVacanciesOfLine {
-		at, _ := slices.BinarySearchFunc(q.vacant, start, time.Time.Compare)
-		q.vacant = slices.Insert(q.vacant, at, start)
+		at, _ := slices.BinarySearchFunc(q.vacant, r.start, reservation.compare)
+		q.vacant = slices.Insert(q.vacant, at, r)
 		l.vacancies++
 	}
 }
 
-func (l *List) occupy(q *queue, at int) (start time.Time) {
-	start = q.vacant[at]
+func (l *List) occupy(q *queue, at int) reservation {
+	r := q.vacant[at]
 	q.vacant = slices.Delete(q.vacant, at, at+1)
 	l.vacancies--
-	return start
+	return r
 }
 
 // update sets the timer of a queue that has changed, and drops an empty queue.
@@ -181,7 +197,7 @@ func (l *List) update(q *queue) {
 		q.timer.Stop()
 	}
 	if len(q.vacant) > 0 {
-		q.timer = time.AfterFunc(time.Until(q.vacant[0]), func() { l.promote(q) })
+		q.timer = time.AfterFunc(time.Until(q.vacant[0].start), func() { l.promote(q) })
 	} else if q.tickets.Len() == 0 {
 		delete(l.queues, q.line)
 	}

@@ -6,6 +6,7 @@
 //
 // wait() runs a Waiter, which checks through Core. Turns orders the waiters after a denial, and Pacer delays them in an outage.
 
+const { Cancellations } = require("./cancellations");
 const { degradedResult, resultOf } = require("./check");
 const { Unavailable, wrongType } = require("./errors");
 const { parse } = require("./http");
@@ -33,6 +34,7 @@ class Core {
     this.settlements = new Settlements(sender);
     this.leases = new Leases(sender, (work) => this.track(work));
     this.pacer = new Pacer();
+    this.cancellations = new Cancellations();
     this.turns = new Turns();
     /** @type {Set<Promise<unknown>>} */
     this.unfinished = new Set();

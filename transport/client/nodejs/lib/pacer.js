@@ -1,9 +1,6 @@
 "use strict";
 // Paces wait() while a failure policy allows everything. A worker's loop would otherwise run at full speed.
 
-const { degradedResult } = require("./check");
-const { RateLimited } = require("./errors");
-
 /** @typedef {import("./check").Call} Call */
 
 const MAX_BUCKETS = 4096;
@@ -80,17 +77,17 @@ class Pacer {
   }
 
   /**
-   * Returns the milliseconds until all limits have the tokens. If that is more than left, it reserves nothing and throws RateLimited.
+   * Returns the milliseconds until all limits have the tokens. If that is more than left, it reserves nothing and returns a denial.
    * @param {Call} call @param {number} left @param {import("./pauses").Pauses} pauses
    */
   reserve(call, left, pauses) {
     const tooSmall = this.exceeded(call);
-    if (tooSmall >= 0) throw new RateLimited(degradedResult(call.deniedBy(tooSmall, -1)));
+    if (tooSmall >= 0) return call.deniedBy(tooSmall, -1);
     const takes = call.costs.map((cost, at) => ({ at, cost, bucket: this.bucket(call, at) })).filter(({ cost, bucket }) => cost && bucket.burst >= 0);
     for (const { at, bucket } of takes) bucket.resume(pauses.end(call, at));
     const starts = takes.map(({ cost, bucket }) => bucket.start(cost));
     const now = performance.now(), start = Math.max(now, ...starts);
-    if (start - now > left) throw new RateLimited(degradedResult(call.deniedBy(takes[starts.indexOf(start)].at, Math.ceil(start - now))));
+    if (start - now > left) return call.deniedBy(takes[starts.indexOf(start)].at, Math.ceil(start - now));
     for (const { cost, bucket } of takes) bucket.fullAt = Math.max(bucket.fullAt, start) + bucket.refill(cost);
     return start - now;
   }

@@ -1,9 +1,11 @@
 "use strict";
 // The rules of wait(): one check reserves the tokens of all its limits, and the call sleeps. After a denial it checks again.
 
-const { Call, degradedResult } = require("./check");
+const { outlived } = require("./cancellations");
+const { Call, degradedResult, resultOf } = require("./check");
 const { RateLimited, duration, expectFields, invalid } = require("./errors");
 const { startsInside } = require("./pauses");
+const { noteTakes } = require("./settlements");
 const { LONGEST_WAIT, sleep } = require("./timer");
 const { Ticket } = require("./turns");
 
@@ -27,6 +29,14 @@ class Waiter {
     this.end = performance.now() + duration("timeout", timeout);
     this.signal = signal;
     this.ticket = new Ticket(this.call);
+    this.began = this.start = performance.now();
+    /** @type {import("./cancellations").Reservation | undefined} of an owner */
+    this.reservation = undefined;
+    this.queued = false; // it has met a queue of reservations, so its abort is a lesson for later calls
+  }
+
+  get age() {
+    return performance.now() - this.began;
   }
 
   get left() {
@@ -44,6 +54,9 @@ class Waiter {
         // A node does not recall the reservations that it has granted before a pause, and the vendor would refuse them.
       } while (this.core.pauses.denial(call));
       return outcome.result;
+    } catch (error) {
+      if (this.queued && this.signal?.aborted) core.cancellations.add(ticket, this.age, this.reservation);
+      throw error;
     } finally {
       core.turns.leave(ticket);
     }
@@ -54,9 +67,7 @@ class Waiter {
    * @param {Decision} allowed
    */
   async awaitStart(allowed) {
-    const { signal } = this, { degraded, wait_ms: reserved = 0 } = allowed;
-    const delay = degraded && !reserved ? this.core.pacer.reserve(this.call, this.left, this.core.pauses) : reserved;
-    const start = performance.now() + delay;
+    const { signal, start } = this, delay = allowed.wait_ms ?? 0;
     if (delay > LONGEST_BLIND && allowed.can_pause) {
       await sleep(delay - PEEK_LEAD, { signal });
       await Promise.race([this.peek(allowed), sleep(Math.min(2 * PEEK_LEAD, this.left), { signal, ref: false })]);
@@ -80,10 +91,30 @@ class Waiter {
   async reserve() {
     for (let denials = 1; ; denials++) {
       if (this.mustQueue()) await this.awaitTurn();
-      const outcome = await this.check();
-      if (outcome.result.allowed) return outcome;
-      await this.backOff(outcome.result, denials);
+      // Reservations that outlast their callers would push the queue beyond the patience of all.
+      const patience = this.core.cancellations.patience(this.ticket, this.age);
+      const horizon = Math.max((patience - this.age) / 2, 0); // the other half is for slow responses and late timers
+      const { decision, result } = await this.check(Math.min(horizon, this.left));
+      if (decision.wait_ms && decision.repeatable !== false) this.queued = true; // with a lockout, a horizon would lock the key
+      if (this.signal?.aborted) throw this.signal.reason;
+      if (result.allowed) return { decision, result };
+      const retry = result.retryAfterMs;
+      if (retry === null || retry > this.left) throw new RateLimited(result);
+      if (retry > horizon && !result.locked) await this.stepAside(retry, patience);
+      else await this.backOff(result, retry, denials);
     }
+  }
+
+  /**
+   * Lets younger calls go first, until this one has outlived the aborted ones or its tokens may be there.
+   * @param {number} retry @param {number} patience
+   */
+  stepAside(retry, patience) {
+    this.queued = true;
+    this.core.turns.leave(this.ticket);
+    const proof = outlived(outlived(patience)) - this.age;
+    const again = Math.min(Math.max(retry, this.age / 4), (retry + this.left) / 2, LONGEST_PAUSED); // older calls check less often
+    return sleep(Math.min(proof, again), { signal: this.signal });
   }
 
   /** A call that cannot get its turn in time, or whose cost is too large, checks at once, so that it can also fail at once. */
@@ -105,23 +136,47 @@ class Waiter {
     }
   }
 
-  /** @returns {Promise<Outcome>} */
-  async check() {
+  /**
+   * Gets a start time within so many milliseconds, or else that of an aborted call.
+   * @param {number} within @returns {Promise<Outcome>}
+   */
+  async check(within) {
     const { core, call, signal } = this;
     if (signal?.aborted) throw signal.reason;
-    call.mode.max_wait_ms = Math.max(Math.floor(Math.min(this.left, LONGEST_WAIT)), 1); // even 1 makes a node refuse a limit that is no rate
+    call.mode.max_wait_ms = Math.max(Math.floor(Math.min(within, LONGEST_WAIT)), 1); // even 1 makes a node refuse a limit that is no rate
     const { decision, result } = await core.check(call);
-    if (signal?.aborted) throw signal.reason;
     core.pacer.learn(call, decision);
-    // A node that cannot reach the owner may not know of the pause.
-    const paused = result.allowed && result.degraded && this.core.pauses.denial(call, decision.wait_ms);
-    return paused ? { decision: paused, result: degradedResult(paused) } : { decision, result };
+    if (!result.allowed) return this.standby(decision, result) ?? { decision, result };
+    if (result.degraded) {
+      // A node that cannot reach the owner may not know of the pause.
+      const delay = core.pauses.denial(call, decision.wait_ms) ?? (decision.wait_ms || core.pacer.reserve(call, within, core.pauses));
+      if (typeof delay !== "number") return { decision: delay, result: degradedResult(delay) };
+      decision.wait_ms = delay;
+    }
+    this.start = performance.now() + (decision.wait_ms ?? 0);
+    this.reservation = result.degraded ? undefined : { start: this.start, call };
+    return { decision, result };
   }
 
-  /** @param {import("../index").Result} denial @param {number} denials */
-  async backOff(denial, denials) {
-    const { ticket, signal, left } = this, { turns } = this.core, retry = denial.retryAfterMs;
-    if (retry === null || retry > left) throw new RateLimited(denial);
+  /**
+   * Turns a denial into a reservation, if an aborted call has left one.
+   * @param {Decision} denial @param {import("../index").Result} denied
+   */
+  standby(denial, { retryAfterMs, headers }) {
+    if (denial.degraded || denial.locked || denial.banned || denial.paused_for_ms) return undefined;
+    this.reservation = this.core.cancellations.take(this.ticket, Math.min(retryAfterMs ?? 0, this.left));
+    if (!this.reservation) return undefined;
+    this.start = this.reservation.start;
+    const grant = { allowed: true, retry_after_ms: 0, wait_ms: this.start - performance.now() };
+    const decision = { ...denial, ...grant, results: denial.results?.map((part) => ({ ...part, ...grant })) };
+    const result = resultOf(decision, Object.fromEntries(Object.entries(headers).filter(([name]) => name !== "Retry-After")));
+    noteTakes(this.call, decision, result, "yes");
+    return { decision, result };
+  }
+
+  /** @param {import("../index").Result} denial @param {number} retry @param {number} denials */
+  async backOff(denial, retry, denials) {
+    const { ticket, signal, left } = this, { turns } = this.core;
     // The denied callers of all clients get the same retry time, and most would be denied again.
     const spread = Math.min(retry / 20, 1000) + 2 ** Math.min(denials, 8);
     ticket.due = performance.now() + retry + Math.random() * Math.min(spread, (left - retry) / 2);

@@ -12,6 +12,7 @@ import time
 from functools import partial
 from typing import cast
 
+from ._cancellations import Cancellations
 from ._check import Call, Decision, Result, result_of
 from ._errors import Refused, Unavailable
 from ._http import Exchange, Response
@@ -37,6 +38,7 @@ class Core:
         self.settlements = Settlements(sender, settings.on_failure)
         self.leases = Leases(sender)
         self.pacer = Pacer()
+        self.cancellations = Cancellations()
         self._late: set[Exchange] = set()
 
     @property

@@ -7,7 +7,6 @@ import time
 from dataclasses import dataclass
 
 from ._check import Call, Result
-from ._errors import RateLimited
 from ._pauses import Pauses
 
 MAX_BUCKETS = 4096
@@ -54,10 +53,10 @@ class Pacer:
         with self._lock:
             return next((at for at, cost in enumerate(call.costs) if 0 < self._bucket(call, at).burst < cost), None)
 
-    def reserve(self, call: Call, left: float, pauses: Pauses) -> float:
-        """Returns the seconds until all limits have the tokens. If that is more than left, it reserves nothing and raises RateLimited."""
+    def reserve(self, call: Call, left: float, pauses: Pauses) -> float | Result:
+        """Returns the seconds until all limits have the tokens. If that is more than left, it reserves nothing and returns a denial."""
         if (too_small := self.exceeded(call)) is not None:
-            raise RateLimited(call.denied_by(too_small, None))
+            return call.denied_by(too_small, None)
         with self._lock:
             now = time.monotonic()
             buckets = {at: bucket for at, cost in enumerate(call.costs) if cost and (bucket := self._bucket(call, at)).burst >= 0}
@@ -65,7 +64,7 @@ class Pacer:
                 bucket.resume(pauses.end(call, at))
             start, slowest = max([(now, 0), *((bucket.start(call.costs[at]), at) for at, bucket in buckets.items())])
             if start - now > left:
-                raise RateLimited(call.denied_by(slowest, start - now))
+                return call.denied_by(slowest, start - now)
             for at, bucket in buckets.items():
                 bucket.full_at = max(bucket.full_at, start) + bucket.refill(call.costs[at])
             return start - now

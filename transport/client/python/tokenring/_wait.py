@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import itertools
 import math
 import random
@@ -9,7 +10,8 @@ import time
 from concurrent.futures import Future
 from contextlib import suppress
 
-from ._check import Call, Result
+from ._cancellations import Reservation, outlived
+from ._check import Call, Decision, Result, result_of
 from ._core import Core
 from ._errors import Error, RateLimited, duration, invalid
 from ._pauses import starts_inside
@@ -32,6 +34,13 @@ class Waiter:
             raise invalid("cost: is 0: expected at least 1 to wait for")
         self._core, self._turns, self._call = core, turns, call
         self._ticket = Ticket(call)
+        self._began = self._start = time.monotonic()
+        self._reservation: Reservation | None = None  # of an owner
+        self._queued = False  # it has met a queue of reservations, so its cancellation is a lesson for later calls
+
+    @property
+    def _age(self) -> float:
+        return time.monotonic() - self._began
 
     @property
     def _left(self) -> float:
@@ -46,19 +55,22 @@ class Waiter:
                 # A node does not recall the reservations that it has granted before a pause, and the vendor would refuse them.
                 if self._core.pauses.denial(self._call) is None:
                     return result
+        except GeneratorExit:
+            if self._queued:
+                self._core.cancellations.add(self._ticket, self._age, self._reservation)
+            raise
         finally:
             self._turns.leave(self._ticket)
 
     def _await_start(self, allowed: Result) -> Steps[None]:
         """Sleeps until the start time. Only a peek can show that another process has paused the key meanwhile."""
-        delay = self._delay(allowed)
-        start = time.monotonic() + delay
+        delay = _reserved(allowed)
         if delay > LONGEST_BLIND and allowed._body.get("can_pause"):
             yield Sleep(delay - PEEK_LEAD)
             peeked: Future[None] = Future()
             yield Spawn(self._peek(allowed, peeked), resumes=True)
             yield Sleep(min(2 * PEEK_LEAD, self._left), peeked)
-        yield Sleep(max(start - time.monotonic(), 0))
+        yield Sleep(max(self._start - time.monotonic(), 0))
 
     def _peek(self, allowed: Result, peeked: Future[None]) -> Steps[None]:
         """Lets the sender learn of a pause. It leaves out limits whose pause the reservation ignores, as each later one would."""
@@ -70,20 +82,33 @@ class Waiter:
                 yield from self._core.sender.in_turn(peek, learns_degraded=False)
         peeked.set_result(None)
 
-    def _delay(self, allowed: Result) -> float:
-        if allowed.degraded and not _reserved(allowed):
-            return self._core.pacer.reserve(self._call, self._left, self._core.pauses)
-        return _reserved(allowed)
-
     def _reserve(self) -> Steps[Result]:
         """Repeats the check until it is allowed."""
         denials = itertools.count(1)
         while True:
             yield from self._await_turn()
-            result = yield from self._check()
+            # Reservations that outlast their callers would push the queue beyond the patience of all.
+            patience = self._core.cancellations.patience(self._ticket, self._age)
+            horizon = max((patience - self._age) / 2, 0)  # the other half is for slow responses and late timers
+            result = yield from self._check(min(horizon, self._left))
             if result.allowed:
+                self._queued |= _reserved(result) > 0 and result._body.get("repeatable", True)  # with a lockout, a horizon would lock the key
                 return result
-            yield from self._back_off(result, next(denials))
+            retry = result.retry_after
+            if retry is None or retry > self._left:
+                raise RateLimited(result)
+            if retry > horizon and not result.locked:
+                yield from self._step_aside(retry, patience)
+            else:
+                yield from self._back_off(result, retry, next(denials))
+
+    def _step_aside(self, retry: float, patience: float) -> Steps[None]:
+        """Lets younger calls go first, until this one has outlived the cancelled ones or its tokens may be there."""
+        self._queued = True
+        self._turns.leave(self._ticket)
+        proof = outlived(outlived(patience)) - self._age
+        again = min(max(retry, self._age / 4), (retry + self._left) / 2, LONGEST_PAUSED)  # older calls check less often
+        yield Sleep(max(min(proof, again), 0))
 
     def _await_turn(self) -> Steps[None]:
         """A call that cannot get its turn in time, or whose cost is too large, checks at once, so that it can also fail at once."""
@@ -95,23 +120,43 @@ class Waiter:
         while ticket.turn and not ticket.turn.done() and self._left:
             yield Sleep(min(self._left, LONGEST_WAIT), ticket.turn)
 
-    def _check(self) -> Steps[Result]:
-        call = self._call
-        call.mode["max_wait_ms"] = max(int(min(self._left, LONGEST_WAIT) * 1000), 1)  # even 1 makes a node refuse a limit that is no rate
-        result = yield from self._core.check(call)
-        self._core.pacer.learn(call, result)
-        if result.allowed and result.degraded:  # a node that cannot reach the owner may not know of the pause
-            paused = self._core.pauses.denial(call, _reserved(result))
-            return result if paused is None else paused
+    def _check(self, within: float) -> Steps[Result]:
+        """Gets a start time within so many seconds, or else that of a cancelled call."""
+        core, call = self._core, self._call
+        call.mode["max_wait_ms"] = max(int(min(within, LONGEST_WAIT) * 1000), 1)  # even 1 makes a node refuse a limit that is no rate
+        result = yield from core.check(call)
+        core.pacer.learn(call, result)
+        if not result.allowed:
+            return self._standby(result)
+        if result.degraded:
+            paused = core.pauses.denial(call, _reserved(result))  # a node that cannot reach the owner may not know of the pause
+            delay = paused if paused is not None else _reserved(result) or core.pacer.reserve(call, within, core.pauses)
+            if isinstance(delay, Result):
+                return delay
+            result._body["wait_ms"] = math.ceil(delay * 1000)
+        self._start = time.monotonic() + _reserved(result)
+        self._reservation = None if result.degraded else Reservation(self._start, dict(zip(call.limits, call.costs)))
         return result
 
-    def _back_off(self, denial: Result, denials: int) -> Steps[None]:
-        retry, left = denial.retry_after, self._left
-        if retry is None or retry > left:
-            raise RateLimited(denial)
+    def _standby(self, denial: Result) -> Result:
+        """Turns a denial into a reservation, if a cancelled call has left one."""
+        if denial.degraded or denial.locked or denial.banned or denial.paused_for:
+            return denial
+        self._reservation = self._core.cancellations.take(self._ticket, min(denial.retry_after or 0, self._left))
+        if self._reservation is None:
+            return denial
+        self._start = self._reservation.start
+        body = copy.deepcopy(denial._body)
+        for part in body, *body.get("results", ()):
+            part.update(Decision(allowed=True, retry_after_ms=0, wait_ms=math.ceil((self._start - time.monotonic()) * 1000)))
+        result = result_of(body, {name: value for name, value in denial.headers.items() if name != "Retry-After"})
+        self._call.note_takes(result, delivered=True)
+        return result
+
+    def _back_off(self, denial: Result, retry: float, denials: int) -> Steps[None]:
         # The denied callers of all clients get the same retry time, and most would be denied again.
         spread = min(retry / 20, 1) + 0.001 * (1 << min(denials, 8))
-        self._ticket.due = time.monotonic() + retry + random.uniform(0, min(spread, (left - retry) / 2))
+        self._ticket.due = time.monotonic() + retry + random.uniform(0, min(spread, (self._left - retry) / 2))
         if denial.locked:  # an early check could begin another lockout
             self._turns.leave(self._ticket)
         else:
@@ -126,5 +171,5 @@ class Waiter:
 
 
 def _reserved(allowed: Result) -> float:
-    """Returns the seconds until the start time that a node has granted."""
+    """Returns the seconds until the start time that was granted."""
     return allowed._body.get("wait_ms", 0) / 1000
