@@ -18,6 +18,8 @@ const workerLimits = `limits:
   - {name: tokens, rate: 6/h, burst: 40, max_wait: 24h, max_pause: 5m}
   - {name: requests, rate: 1/s, burst: 100, max_wait: 24h, colocate_with: tokens}
   - {name: hits, window: 40/24h}
+  - {name: trial, rate: 6/h, burst: 40, shadow: true}
+  - {name: locking, rate: 6/h, burst: 40, max_wait: 24h, lockout: 1h}
 `
 
 // lacking returns how many tokens the bucket of a key lacks, including those that are reserved.
@@ -72,6 +74,12 @@ func TestSettlingWhileOthersWait(t *testing.T) {
 		if !r.Allowed || r.Remaining != 36 {
 			t.Errorf("a window: %+v", r)
 		}
+		trial := check{Limit: "trial", Key: "k", Cost: cost(32)}
+		c.call("check", trial)
+		c.settle(c.call("check", trial), "trial", 4)
+		if a := peek(t, n, "trial", c.key("k")); a.Remaining != 8 {
+			t.Errorf("%+v, expected no refund for a check that only shadow mode has allowed", a)
+		}
 	})
 }
 
@@ -117,6 +125,7 @@ func TestPauseWithoutANode(t *testing.T) {
 			if r := c.call("check", unpausable); !r.Allowed {
 				t.Errorf("%s: a limit without max_pause: %+v", policy, r)
 			}
+			d.log.await(t, "a pause was refused")
 			c.cut()
 		}
 	})
@@ -151,4 +160,43 @@ func TestCancelledWaitsDoNotLengthenTheQueue(t *testing.T) {
 			t.Errorf("two patient calls have reserved %d tokens, expected 7", got-50)
 		}
 	})
+}
+
+func TestWaitsThatReserveDespiteACancellation(t *testing.T) {
+	long.Only(t)
+	n := harness.Start(t, harness.Config{Nodes: 1, Limits: workerLimits}).Nodes()[0]
+	firstPort := harness.FreePorts(t, len(all))
+	each(t, []string{"go", "asyncio", "nodejs"}, func(t *testing.T, d *driver) {
+		c := connectForOutage(t, d, n, "allow", firstPort)
+		giveUp := func(limit string, tokens int64, timeout time.Duration) reply {
+			return c.run(command{Op: "wait", CancelMS: 3000, Check: check{Limit: limit, Key: c.key("k"), Cost: &tokens, MaxWaitMS: timeout.Milliseconds()}})
+		}
+		c.call("wait", joint("k", 40))
+		giveUp("tokens", 1, 0)
+		giveUp("tokens", 2, time.Hour)
+		if got := c.lacking(t, n, "k"); got != 43 {
+			t.Errorf("%d tokens are reserved, expected 3: one cancellation must not hold back a call with a timeout", got-40)
+		}
+
+		c.call("wait", check{Limit: "locking", Key: "k", Cost: cost(40)})
+		c.during(t, func() { giveUp("locking", 1, 0) })
+		if r := giveUp("locking", 2, 0); r.Failure != "cancelled" || peek(t, n, "locking", c.key("k")).Locked {
+			t.Errorf("%+v: a cancellation during an outage must not lead to a lockout", r)
+		}
+	})
+}
+
+// Only Go can send costs of both signs.
+func TestMixedChargeWithoutAResponse(t *testing.T) {
+	long.Only(t)
+	n := harness.Start(t, harness.Config{Nodes: 1, Limits: workerLimits}).Nodes()[0]
+	d := startDriver(t, "go")
+	c := d.connectAt("allow", 2*time.Second, startLosing(t, d, n))
+	wait.For(t, harness.Slow, "a connection", func() bool { return !c.call("check", joint("any", 0)).Degraded })
+	for _, costs := range [][]int64{{5, -3}, {-3, 5}} {
+		if r := c.call("charge", check{Limits: []string{"tokens", "hits"}, Key: "lost", Costs: costs}); !r.Degraded {
+			t.Errorf("%v: %+v", costs, r)
+		}
+	}
+	d.log.await(t, "a charge of -3,5 ")
 }

@@ -21,14 +21,13 @@ type outcome struct {
 }
 
 // ask asks the nodes until all checks have an answer or the time is over. It repeats the negative charges that an older node
-// has refused as plain refunds.
-func (c *Client) ask(ctx context.Context, checks []Check, answers []Answer) outcome {
-	begin := time.Now()
+// has refused as plain refunds. Its time counts from begin.
+func (c *Client) ask(ctx context.Context, begin time.Time, checks []Check, answers []Answer) outcome {
 	o := c.askOnce(ctx, begin, checks, answers)
 	var places []int
 	var refunds []Check
 	for at := range checks {
-		if !checks[at].Charge || checks[at].sign() >= 0 {
+		if !checks[at].Charge || !checks[at].onlyRefunds() {
 			continue
 		}
 		if refusal, ok := errors.AsType[*Error](answers[at].Err); ok && refusal.Code == invalidArgument {
@@ -54,7 +53,7 @@ func (c *Client) ask(ctx context.Context, checks []Check, answers []Answer) outc
 	return o
 }
 
-// askOnce is ask without that repeat. Its time counts from begin.
+// askOnce is ask without that repeat.
 func (c *Client) askOnce(ctx context.Context, begin time.Time, checks []Check, answers []Answer) (o outcome) {
 	open := make([]int, 0, len(checks))
 	var behind []int // refunds that have to follow a charge in the backlog

@@ -184,13 +184,13 @@ func (c *Client) deferSettlement(check Check) deferred {
 	check = check.clone()
 	check.kept = true
 	var charge *Check
-	if check.sign() > 0 {
+	if !check.onlyRefunds() {
 		charge = &check
 	}
 	loss := check.describeSettlement() + " was not counted"
 	return deferred{loss: loss, charge: charge, send: func() bool {
 		answers := make([]Answer, 1)
-		o := c.ask(context.Background(), []Check{check}, answers)
+		o := c.ask(context.Background(), time.Now(), []Check{check}, answers)
 		if err := answers[0].Err; err != nil {
 			c.log.Error(loss, "error", err)
 		}
@@ -209,13 +209,13 @@ func (c *Client) logDoubts(checks []Check, lost []int) {
 
 // describeSettlement leaves out the key, which may be secret.
 func (c *Check) describeSettlement() string {
-	kind := "charge"
-	if c.sign() < 0 {
-		kind = "refund"
+	kind, sign := "charge", int64(1)
+	if c.onlyRefunds() {
+		kind, sign = "refund", -1
 	}
 	var costs, limits []string
 	for i := range c.size() {
-		costs = append(costs, strconv.FormatInt(c.costAt(i)*int64(c.sign()), 10))
+		costs = append(costs, strconv.FormatInt(c.costAt(i)*sign, 10))
 		limits = append(limits, c.limitAt(i))
 	}
 	return fmt.Sprintf("a %s of %s for %s", kind, strings.Join(costs, ","), strings.Join(limits, ","))

@@ -10,6 +10,7 @@ const (
 	cancellationMemory = time.Minute // for which the age of a cancelled wait counts
 	mostCancellations  = 16          // of the same buckets
 	mostCancelledLines = 256
+	smallestPattern    = 3 // fewer cancellations are no reason to risk a deadline
 )
 
 // cancellations has the ages at which waits were cancelled. A node cannot take their reservations back, so later calls
@@ -37,15 +38,23 @@ func (c *cancellations) add(ids []rateID, age time.Duration) {
 	c.lines[name] = recent[max(len(recent)-mostCancellations, 0):]
 }
 
-// patience returns the next age at which a wait is likely to be cancelled, or forever.
-func (c *cancellations) patience(ids []rateID, age time.Duration) time.Duration {
+// patience returns the next age at which a wait is likely to be cancelled, or forever. left is the time until its deadline.
+func (c *cancellations) patience(ids []rateID, age, left time.Duration) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	next := forever
+	next, recent := forever, 0
 	for _, other := range c.lines[fmt.Sprint(ids)] {
-		if age < outlived(other.age) && time.Since(other.at) < cancellationMemory {
+		endsBefore := left < other.age && outlived(age+left) <= other.age
+		if endsBefore || time.Since(other.at) >= cancellationMemory {
+			continue
+		}
+		recent++
+		if age < outlived(other.age) {
 			next = min(next, other.age)
 		}
+	}
+	if left != forever && recent < smallestPattern {
+		return forever
 	}
 	return next
 }

@@ -358,9 +358,9 @@ func (c *Client) decide(ctx context.Context, checks []Check, answers []Answer) e
 	if slices.ContainsFunc(checks, func(check Check) bool { return check.settles() }) {
 		ctx = context.WithoutCancel(ctx)
 	}
-	begin := time.Now()
 	c.repeatHeldPauses(ctx, checks)
-	o := c.ask(ctx, checks, answers)
+	begin := time.Now()
+	o := c.ask(ctx, begin, checks, answers)
 	c.holdPauses(checks, answers, o, begin)
 	if len(o.open) == 0 {
 		return nil

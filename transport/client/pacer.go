@@ -2,6 +2,7 @@ package client
 
 import (
 	"cmp"
+	"slices"
 	"sync"
 	"time"
 )
@@ -18,10 +19,11 @@ type pacer struct {
 
 // lastSeen is what the answers have shown of a bucket.
 type lastSeen struct {
-	burst int64         // 0 if the rate is not known; -1 if nothing is denied
-	fill  time.Duration // of an empty bucket, or Never
-	full  time.Time     // when the bucket is full again
-	site  string        // the limit's colocate_with, or else its name
+	burst      int64         // 0 if the rate is not known; -1 if nothing is denied
+	fill       time.Duration // of an empty bucket, or Never
+	full       time.Time     // when the bucket is full again
+	site       string        // the limit's colocate_with, or else its name
+	neverLocks bool
 }
 
 // learn remembers the rates and the levels in an answer.
@@ -31,6 +33,13 @@ func (p *pacer) learn(c *Check, a *Answer) {
 	for i, part := range c.partsOf(a) {
 		p.update(c.rateAt(i), &part)
 	}
+}
+
+// mayLock reports whether a denial could begin a lockout, as far as answers have shown.
+func (p *pacer) mayLock(ids []rateID) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.ContainsFunc(ids, func(id rateID) bool { return p.buckets[id] == nil || !p.buckets[id].neverLocks })
 }
 
 // isPossible reports whether earlier answers show that a check can be allowed: its limits are colocated, and no cost exceeds
@@ -129,6 +138,9 @@ func (p *pacer) update(id rateID, a *Answer) *lastSeen {
 		return b
 	}
 	b.site = cmp.Or(a.colocateWith, id.limit)
+	if !a.Degraded {
+		b.neverLocks = !a.hasLockout
+	}
 	switch {
 	case a.ShadowDenied:
 		b.burst = -1

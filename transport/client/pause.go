@@ -19,9 +19,8 @@ import (
 //
 // Answer.PausedFor says how long the key is now paused. If Answer.Degraded is set, the key's owner has not responded: this
 // client pauses itself for up to 10 minutes, and repeats the pause before each check of the key until the owner has it.
-// If no node responds and Config.OnFailure is
-// Fail, the same happens, but Pause returns an [*Error] with the code unavailable. If the nodes are too old, the code is
-// unimplemented.
+// If no node responds and Config.OnFailure is Fail, the same happens, but Pause returns an [*Error] with the code
+// unavailable. If the nodes are too old, the code is unimplemented.
 func (c *Client) Pause(ctx context.Context, limit, key string, d time.Duration) (Answer, error) {
 	return c.Check(ctx, Check{Limit: limit, Key: key, Pause: d, Look: true})
 }
@@ -73,8 +72,11 @@ func (c *Client) repeatHeldPauses(ctx context.Context, checks []Check) {
 		return
 	}
 	answers := make([]Answer, len(held))
-	o := c.ask(ctx, repeats, answers)
+	o := c.ask(ctx, time.Now(), repeats, answers)
 	for at, h := range held {
+		if err := answers[at].Err; err != nil {
+			c.log.Error("a pause was refused after an outage", "error", err)
+		}
 		if !slices.Contains(o.open, at) && !answers[at].Degraded {
 			c.pauses.release(h)
 		}
@@ -98,7 +100,7 @@ func (c *Client) lookForPause(check Check) <-chan struct{} {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		c.ask(c.life, []Check{check}, make([]Answer, 1))
+		c.ask(c.life, time.Now(), []Check{check}, make([]Answer, 1))
 	}()
 	return done
 }
@@ -110,6 +112,7 @@ const mostPauses = 4096
 // does not end one. An entry outlasts its pause, since the pacer needs the end, until a response shows the key without one.
 type pauses struct {
 	any   atomic.Bool  // whether known or held has entries; spares most checks the lock
+	holds atomic.Bool  // likewise for held alone
 	mu    sync.RWMutex // guards known and held
 	known map[bucketID]knownPause
 	held  map[bucketID]*heldPause
@@ -147,18 +150,25 @@ func (p *pauses) hold(h *heldPause) {
 			p.held[id] = h
 		}
 	}
-	p.any.Store(true)
+	p.updateFlags()
 }
 
 func (p *pauses) release(h *heldPause) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	maps.DeleteFunc(p.held, func(_ bucketID, other *heldPause) bool { return other == h })
+	p.updateFlags()
+}
+
+// updateFlags needs p.mu.
+func (p *pauses) updateFlags() {
+	p.holds.Store(len(p.held) > 0)
+	p.any.Store(len(p.known) > 0 || len(p.held) > 0)
 }
 
 // holding returns a held pause that denies a check, or nil.
 func (p *pauses) holding(c *Check) *heldPause {
-	if !p.any.Load() || c.settles() {
+	if !p.holds.Load() || c.settles() {
 		return nil
 	}
 	p.mu.RLock()
@@ -197,6 +207,9 @@ func (p *pauses) learnPart(id bucketID, a *Answer, sent time.Time) {
 	// Only the owner can say that a pause has ended early, and only in response to a request that is newer than the pause.
 	if !a.Degraded && !sent.Before(p.known[id].learned) {
 		delete(p.known, id)
+		if h := p.held[id]; h != nil && sent.After(h.end) {
+			delete(p.held, id)
+		}
 	}
 	if end := sent.Add(a.PausedFor); isPaused && end.After(p.known[id].end) {
 		if p.known == nil {
@@ -206,7 +219,7 @@ func (p *pauses) learnPart(id bucketID, a *Answer, sent time.Time) {
 		makeRoom(p.known, mostPauses)
 		p.known[id] = knownPause{end, time.Now()}
 	}
-	p.any.Store(len(p.known)+len(p.held) > 0)
+	p.updateFlags()
 }
 
 // endOf returns when the pause of a bucket ends or has ended, or the zero time.

@@ -46,6 +46,7 @@ func (c *Client) WaitN(ctx context.Context, limit, key string, n int64) error {
 // would pass the deadline or check.MaxWait ([ErrWaitTooLong]). If ctx ends during the sleep, it returns the error of ctx.
 // The reservation is not refunded then, but its start time goes to a later call of this client whose costs it covers. For a
 // minute, calls also reserve only half as far ahead as the cancelled one has waited, until they have waited longer themselves.
+// A call with a deadline does so only after three such cancellations.
 //
 // Quotas, windows and concurrency limits have no reservations, and get an [*Error]. So do several limits that are not
 // colocated, in Redis mode, or on nodes that are too old.
@@ -97,10 +98,7 @@ func (w *waiter) waitOnce(ctx context.Context) (Answer, error) {
 	if err != nil {
 		return a, err
 	}
-	if a.Wait > 0 {
-		// With a lockout, a horizon would lock the key.
-		w.queued = !slices.ContainsFunc(w.check.partsOf(&a), keepsRepeats)
-	}
+	w.queued = w.queued || a.Wait > 0
 	if w.ticket == nil && a.Wait > 0 {
 		line, costs := w.line(&a)
 		w.ticket = w.c.waiting.Join(line, a.Wait, costs...)
@@ -239,11 +237,15 @@ func (w *waiter) reserve(ctx context.Context) (Answer, error) {
 		}
 	}
 	for denials := 1; ; denials++ {
-		patience := w.c.cancelled.patience(w.ids, time.Since(w.began))
+		patience := w.c.cancelled.patience(w.ids, time.Since(w.began), timeLeft(w.bounded))
 		horizon := max(patience-time.Since(w.began), 0) / 2 // the other half is for slow responses and late timers
 		within := reservable(ctx, min(timeLeft(w.bounded), bucket.LongestWait))
+		asked := within
+		if horizon < within && !w.c.pacer.mayLock(w.ids) {
+			asked = horizon
+		}
 		// Even the shortest wait makes a node refuse a limit that has no reservations.
-		w.check.MaxWait = max(min(within, horizon), time.Millisecond)
+		w.check.MaxWait = max(asked, time.Millisecond)
 		a, err := w.c.Check(ctx, w.check)
 		switch {
 		case err != nil && ctx.Err() != nil:

@@ -7,6 +7,7 @@
 const MEMORY = 60e3; // ms for which the age of an aborted call counts
 const MAX_AGES = 16, MAX_VACANCIES = 2000; // of a line
 const MAX_LINES = 256;
+const PATTERN = 3; // fewer aborts are no reason to risk a deadline
 
 /**
  * Returns the age at which a call is clearly more patient than one that was aborted at this age.
@@ -35,11 +36,12 @@ class Cancellations {
 
   /**
    * Returns the next age at which a call is likely to be aborted, or Infinity.
-   * @param {Ticket} ticket @param {number} age
+   * @param {Ticket} ticket @param {number} age @param {number} timeout
    */
-  patience({ name }, age) {
-    const ahead = this.lines.get(name)?.ages.filter((other) => age < outlived(other.age) && performance.now() < other.expiry) ?? [];
-    return Math.min(...ahead.map((other) => other.age));
+  patience({ name }, age, timeout) {
+    const recent = this.lines.get(name)?.ages.filter((other) => other.age < outlived(timeout) && performance.now() < other.expiry) ?? [];
+    if (timeout < Infinity && recent.length < PATTERN) return Infinity;
+    return Math.min(...recent.map((other) => other.age).filter((other) => age < outlived(other)));
   }
 
   /**

@@ -92,10 +92,10 @@ class Waiter {
     for (let denials = 1; ; denials++) {
       if (this.mustQueue()) await this.awaitTurn();
       // Reservations that outlast their callers would push the queue beyond the patience of all.
-      const patience = this.core.cancellations.patience(this.ticket, this.age);
+      const patience = this.core.cancellations.patience(this.ticket, this.age, this.end - this.began);
       const horizon = Math.max((patience - this.age) / 2, 0); // the other half is for slow responses and late timers
       const { decision, result } = await this.check(Math.min(horizon, this.left));
-      if (decision.wait_ms && decision.repeatable !== false) this.queued = true; // with a lockout, a horizon would lock the key
+      if (decision.wait_ms) this.queued = true;
       if (this.signal?.aborted) throw this.signal.reason;
       if (result.allowed) return { decision, result };
       const retry = result.retryAfterMs;
@@ -143,7 +143,8 @@ class Waiter {
   async check(within) {
     const { core, call, signal } = this;
     if (signal?.aborted) throw signal.reason;
-    call.mode.max_wait_ms = Math.max(Math.floor(Math.min(within, LONGEST_WAIT)), 1); // even 1 makes a node refuse a limit that is no rate
+    const asked = core.pacer.mayLock(call) ? this.left : within;
+    call.mode.max_wait_ms = Math.max(Math.floor(Math.min(asked, LONGEST_WAIT)), 1); // even 1 makes a node refuse a limit that is no rate
     const { decision, result } = await core.check(call);
     core.pacer.learn(call, decision);
     if (!result.allowed) return this.standby(decision, result) ?? { decision, result };

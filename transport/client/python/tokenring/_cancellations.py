@@ -15,6 +15,7 @@ from ._turns import Ticket
 MEMORY = 60  # seconds for which the age of a cancelled call counts
 MAX_AGES, MAX_VACANCIES = 16, 2000  # of a line
 MAX_LINES = 256
+PATTERN = 3  # fewer cancellations are no reason to risk a deadline
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,11 +50,14 @@ class Cancellations:
                 bisect.insort(self._vacant(ticket), unused, key=_start)
                 del line.vacant[MAX_VACANCIES:]
 
-    def patience(self, ticket: Ticket, age: float) -> float:
+    def patience(self, ticket: Ticket, age: float, timeout: float) -> float:
         """Returns the next age at which a call is likely to be cancelled, or infinity."""
         with self._lock:
             ages = list(line.ages) if (line := self._lines.get(ticket.name)) else []
-        return min((other for other, expiry in ages if age < outlived(other) and time.monotonic() < expiry), default=math.inf)
+        recent = [other for other, expiry in ages if other < outlived(timeout) and time.monotonic() < expiry]
+        if timeout < math.inf and len(recent) < PATTERN:
+            return math.inf
+        return min((other for other in recent if age < outlived(other)), default=math.inf)
 
     def take(self, ticket: Ticket, within: float) -> Reservation | None:
         """Removes the earliest unused reservation that covers the costs of a call, and starts within so many seconds."""

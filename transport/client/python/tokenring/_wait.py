@@ -88,11 +88,11 @@ class Waiter:
         while True:
             yield from self._await_turn()
             # Reservations that outlast their callers would push the queue beyond the patience of all.
-            patience = self._core.cancellations.patience(self._ticket, self._age)
+            patience = self._core.cancellations.patience(self._ticket, self._age, self._end - self._began)
             horizon = max((patience - self._age) / 2, 0)  # the other half is for slow responses and late timers
             result = yield from self._check(min(horizon, self._left))
             if result.allowed:
-                self._queued |= _reserved(result) > 0 and result._body.get("repeatable", True)  # with a lockout, a horizon would lock the key
+                self._queued |= _reserved(result) > 0
                 return result
             retry = result.retry_after
             if retry is None or retry > self._left:
@@ -123,7 +123,8 @@ class Waiter:
     def _check(self, within: float) -> Steps[Result]:
         """Gets a start time within so many seconds, or else that of a cancelled call."""
         core, call = self._core, self._call
-        call.mode["max_wait_ms"] = max(int(min(within, LONGEST_WAIT) * 1000), 1)  # even 1 makes a node refuse a limit that is no rate
+        asked = self._left if core.pacer.may_lock(call) else within
+        call.mode["max_wait_ms"] = max(int(min(asked, LONGEST_WAIT) * 1000), 1)  # even 1 makes a node refuse a limit that is no rate
         result = yield from core.check(call)
         core.pacer.learn(call, result)
         if not result.allowed:
