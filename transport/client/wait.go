@@ -265,24 +265,13 @@ func (w *waiter) reserve(ctx context.Context) (Answer, error) {
 		if err := hopeless(&a, w.check.costOf(&a), a.RetryAfter, timeLeft(w.bounded)); err != nil {
 			return a, err
 		}
-		if tooFar := patience != forever && a.RetryAfter > horizon; tooFar && !a.Locked {
-			err = w.stepAside(a.RetryAfter, patience)
-		} else {
-			err = w.backOff(&a, denials)
+		if a.RetryAfter <= horizon || a.Locked {
+			patience = forever
 		}
-		if err != nil {
+		if err := w.backOff(&a, denials, patience); err != nil {
 			return a, w.ended(ctx)
 		}
 	}
-}
-
-// stepAside lets younger calls go first, until this one has outlived the cancelled ones or its tokens may be there.
-func (w *waiter) stepAside(retry, patience time.Duration) error {
-	w.queued = true
-	w.leave()
-	proof := outlived(outlived(patience)) - time.Since(w.began)
-	again := min(max(retry, time.Since(w.began)/4), retry/2+timeLeft(w.bounded)/2, longestPausedSleep) // older calls check less often
-	return sleep(w.bounded, min(proof, again))
 }
 
 // ended returns the error for a waiter whose time has run out between checks.
@@ -305,13 +294,18 @@ func hopeless(a *Answer, cost int64, wait, left time.Duration) error {
 
 // backOff sleeps after a denial. All denied callers get the same retry time, and most would be denied again. So those of one
 // client take turns, and a random delay that grows with each denial spreads out those of different clients.
-func (w *waiter) backOff(denial *Answer, denials int) error {
+func (w *waiter) backOff(denial *Answer, denials int, patience time.Duration) error {
 	retry := denial.RetryAfter
 	spread := min(retry/20, time.Second) + time.Millisecond<<min(denials, 8)
 	spread = min(spread, (timeLeft(w.bounded)-retry)/2)
 	delay := retry + rand.N(max(spread, 1))
 	if denial.PausedFor > 0 {
 		delay = min(delay, longestPausedSleep-rand.N(time.Second))
+	}
+	if patience != forever { // younger calls go first, until this one has outlived the cancelled ones
+		w.queued = true
+		w.leave()
+		return sleep(w.bounded, min(delay, outlived(outlived(patience))-time.Since(w.began), longestPausedSleep))
 	}
 	due := time.Now().Add(delay)
 	if retry > longestTurn && !w.canStarve(denial) {

@@ -100,21 +100,8 @@ class Waiter {
       if (result.allowed) return { decision, result };
       const retry = result.retryAfterMs;
       if (retry === null || retry > this.left) throw new RateLimited(result);
-      if (retry > horizon && !result.locked) await this.stepAside(retry, patience);
-      else await this.backOff(result, retry, denials);
+      await this.backOff(result, retry, denials, retry > horizon && !result.locked ? patience : Infinity);
     }
-  }
-
-  /**
-   * Lets younger calls go first, until this one has outlived the aborted ones or its tokens may be there.
-   * @param {number} retry @param {number} patience
-   */
-  stepAside(retry, patience) {
-    this.queued = true;
-    this.core.turns.leave(this.ticket);
-    const proof = outlived(outlived(patience)) - this.age;
-    const again = Math.min(Math.max(retry, this.age / 4), (retry + this.left) / 2, LONGEST_PAUSED); // older calls check less often
-    return sleep(Math.min(proof, again), { signal: this.signal });
   }
 
   /** A call that cannot get its turn in time, or whose cost is too large, checks at once, so that it can also fail at once. */
@@ -175,16 +162,22 @@ class Waiter {
     return { decision, result };
   }
 
-  /** @param {import("../index").Result} denial @param {number} retry @param {number} denials */
-  async backOff(denial, retry, denials) {
+  /**
+   * With a finite patience, younger calls go first until this one has outlived the aborted ones.
+   * @param {import("../index").Result} denial @param {number} retry @param {number} denials @param {number} patience
+   */
+  async backOff(denial, retry, denials, patience) {
     const { ticket, signal, left } = this, { turns } = this.core;
     // The denied callers of all clients get the same retry time, and most would be denied again.
     const spread = Math.min(retry / 20, 1000) + 2 ** Math.min(denials, 8);
     ticket.due = performance.now() + retry + Math.random() * Math.min(spread, (left - retry) / 2);
-    if (denial.locked) turns.leave(ticket); // an early check could begin another lockout
+    const stepsAside = patience < Infinity;
+    if (stepsAside) this.queued = true;
+    if (stepsAside || denial.locked) turns.leave(ticket); // an early check could begin another lockout
     else turns.join(ticket);
-    const mayEndEarly = denial.pausedForMs && !denial.locked;
-    const wake = Math.min(ticket.due, mayEndEarly ? performance.now() + LONGEST_PAUSED * (1 - Math.random() / 2) : Infinity);
+    let wake = Math.min(ticket.due, this.began + outlived(outlived(patience)));
+    const mayEndEarly = stepsAside || (denial.pausedForMs && !denial.locked);
+    if (mayEndEarly) wake = Math.min(wake, performance.now() + LONGEST_PAUSED * (1 - Math.random() / 2));
     do await sleep(Math.min(wake - performance.now(), LONGEST_TURN), { signal });
     while (performance.now() < wake && !turns.holdsUpOthers(ticket));
   }

@@ -97,18 +97,7 @@ class Waiter:
             retry = result.retry_after
             if retry is None or retry > self._left:
                 raise RateLimited(result)
-            if retry > horizon and not result.locked:
-                yield from self._step_aside(retry, patience)
-            else:
-                yield from self._back_off(result, retry, next(denials))
-
-    def _step_aside(self, retry: float, patience: float) -> Steps[None]:
-        """Lets younger calls go first, until this one has outlived the cancelled ones or its tokens may be there."""
-        self._queued = True
-        self._turns.leave(self._ticket)
-        proof = outlived(outlived(patience)) - self._age
-        again = min(max(retry, self._age / 4), (retry + self._left) / 2, LONGEST_PAUSED)  # older calls check less often
-        yield Sleep(max(min(proof, again), 0))
+            yield from self._back_off(result, retry, next(denials), patience if retry > horizon else math.inf)
 
     def _await_turn(self) -> Steps[None]:
         """A call that cannot get its turn in time, or whose cost is too large, checks at once, so that it can also fail at once."""
@@ -154,15 +143,20 @@ class Waiter:
         self._call.note_takes(result, delivered=True)
         return result
 
-    def _back_off(self, denial: Result, retry: float, denials: int) -> Steps[None]:
+    def _back_off(self, denial: Result, retry: float, denials: int, patience: float) -> Steps[None]:
+        """With a finite patience, younger calls go first until this one has outlived the cancelled ones."""
         # The denied callers of all clients get the same retry time, and most would be denied again.
         spread = min(retry / 20, 1) + 0.001 * (1 << min(denials, 8))
         self._ticket.due = time.monotonic() + retry + random.uniform(0, min(spread, (self._left - retry) / 2))
+        wake = self._ticket.due
         if denial.locked:  # an early check could begin another lockout
             self._turns.leave(self._ticket)
+        elif patience < math.inf:
+            self._queued = True
+            self._turns.leave(self._ticket)
+            wake = min(wake, self._began + outlived(outlived(patience)), time.monotonic() + LONGEST_PAUSED)
         else:
             self._turns.join(self._ticket)
-        wake = self._ticket.due
         if denial.paused_for and not denial.locked:
             wake = min(wake, time.monotonic() + LONGEST_PAUSED * random.uniform(0.5, 1))
         while (seconds := wake - time.monotonic()) > 0:
