@@ -3,6 +3,7 @@
 package test
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"math"
@@ -35,6 +36,9 @@ type vendorCall struct {
 // A mockVendor enforces two limits by token buckets, which share no code with Tokenring's.
 type mockVendor struct {
 	limits [2]allowance
+	// If usage is set, a call uses and reports that many tokens. Otherwise it uses its whole estimate, and reports nothing.
+	usage   int
+	latency time.Duration // of a call that is not refused
 
 	mu       sync.Mutex
 	levels   amount
@@ -59,7 +63,7 @@ func (v *mockVendor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	worker, _, _ := strings.Cut(string(prompt), " ")
-	retry, holder := v.admit(worker, amount{ofRequests: 1, ofTokens: float64(len(prompt)/4 + maxTokens)})
+	retry, holder := v.admit(worker, amount{ofRequests: 1, ofTokens: float64(cmp.Or(v.usage, len(prompt)/4+maxTokens))})
 	if holder != nil {
 		select {
 		case <-holder.begun:
@@ -73,7 +77,10 @@ func (v *mockVendor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusTooManyRequests)
 		return
 	}
-	fmt.Fprint(w, "ok")
+	time.Sleep(v.latency)
+	if v.usage > 0 {
+		fmt.Fprintf(w, `{"usage":{"total_tokens":%d}}`, v.usage)
+	}
 }
 
 // admit returns the time after which a refused call would fit, or the overload that rejects it.
@@ -104,6 +111,14 @@ func (v *mockVendor) callsSince(begin time.Time) []vendorCall {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(v.calls), func(c vendorCall) bool { return c.at.Before(begin) })
+}
+
+func (v *mockVendor) callsByWorker(since time.Time) map[string]int {
+	counts := map[string]int{}
+	for _, c := range v.callsSince(since) {
+		counts[c.worker]++
+	}
+	return counts
 }
 
 // hold makes calls wait for beginOverload.

@@ -85,61 +85,91 @@ func TestRecipeWorkersUnderTwoLimits(t *testing.T) {
 }
 
 func startFleet(t *testing.T, mix callMix) *fleet {
-	f := &fleet{vendor: new(mockVendor), mix: mix, minute: chaosForm(12*time.Second, time.Minute)}
-	// The vendor's burst exceeds the recipe's by what this much delay can bunch together. A real one often has a minute's worth.
-	margin := chaosForm(3*time.Second, time.Second)
-	for i := range f.vendor.limits {
-		rate := vendorPerMinute[i] / f.minute.Seconds()
-		f.vendor.limits[i] = allowance{rate, recipeBurst[i] + rate*margin.Seconds()}
-	}
-	server := httptest.NewServer(f.vendor)
-	t.Cleanup(server.Close)
-
-	project := packages.Linked(t, t.TempDir())
+	f := &fleet{mix: mix, minute: chaosForm(12*time.Second, time.Minute)}
+	f.vendor = recipeVendor(f.minute, chaosForm(3*time.Second, time.Second))
 	limits := strings.ReplaceAll(vendorRecipe(t)[0], "/m,", fmt.Sprintf("/%v,", f.minute))
 	f.cluster = harness.Start(t, harness.Config{Nodes: 3, Limits: limits, Hasty: chaosForm(false, true)})
-	var urls, addrs []string
-	for _, n := range f.cluster.Nodes() {
-		urls, addrs = append(urls, "http://"+n.HTTP), append(addrs, n.GRPC)
-	}
-	save := func(name, oneNode string, nodes []string, timeout string) (path string) {
-		source, err := os.ReadFile(filepath.Join("../docs/recipes", name))
-		if err != nil || !strings.Contains(string(source), oneNode) {
-			t.Fatalf("%s has no %s: %v", name, oneNode, err)
+	programs := installWorkers(t, f.cluster, chaosForm(time.Minute, time.Second))
+	f.begin = time.Now()
+	programs.start(t, f.vendor, "vendor", workers, func(i int) (string, int) {
+		if i < 6 {
+			return "large", mix.large
 		}
-		allNodes := `"` + strings.Join(nodes, `", "`) + oneNode[len(oneNode)-2:] + chaosForm(timeout, "")
-		text := strings.NewReplacer(oneNode, allNodes, "https://vendor.example", server.URL).Replace(string(source))
-		return saveIn(t, project.Dir, filepath.Base(name), text)
+		return "small", mix.small
+	})
+	wait.For(t, harness.Slow, "a call in each language", func() bool {
+		return len(languagesOf(slices.Collect(maps.Keys(f.vendor.callsByWorker(f.begin))))) == len(fleetLanguages)
+	})
+	f.started = time.Now()
+	return f
+}
+
+// recipeVendor returns a vendor whose burst exceeds the recipe's by what a delay of margin can bunch together. A real one often has a
+// minute's worth.
+func recipeVendor(minute, margin time.Duration) *mockVendor {
+	v := new(mockVendor)
+	for i := range v.limits {
+		rate := vendorPerMinute[i] / minute.Seconds()
+		v.limits[i] = allowance{rate, recipeBurst[i] + rate*margin.Seconds()}
 	}
-	python := save("worker.py", `"http://127.0.0.1:8080"]`, urls, ", timeout=60")
-	node := save("worker.mjs", `"http://127.0.0.1:8080"]`, urls, ", timeout: 60000")
-	source := save("worker/main.go", `"127.0.0.1:8081"}`, addrs, ", Timeout: time.Minute")
+	return v
+}
+
+// workerMaxTokens replaces the recipe's bound of a response, so that the length of a prompt can also give small estimates.
+const workerMaxTokens = 100
+
+// workerPrograms are those of the recipe, with the vendor's URL and the key taken from the environment.
+type workerPrograms struct{ packages.Project }
+
+// installWorkers gives the programs all nodes of a cluster, and their clients a timeout.
+func installWorkers(t *testing.T, c *harness.Cluster, timeout time.Duration) workerPrograms {
+	project := packages.Linked(t, t.TempDir())
+	var urls, addrs string
+	for _, n := range c.Nodes() {
+		urls += fmt.Sprintf("%q,", "http://"+n.HTTP)
+		addrs += fmt.Sprintf("%q,", n.GRPC)
+	}
+	save := func(name string, changes ...string) (path string) {
+		source, err := os.ReadFile(filepath.Join("../docs/recipes", name))
+		for change := range slices.Chunk(changes, 2) {
+			if !strings.Contains(string(source), change[0]) {
+				t.Fatalf("%s has no %s: %v", name, change[0], err)
+			}
+		}
+		return saveIn(t, project.Dir, filepath.Base(name), strings.NewReplacer(changes...).Replace(string(source)))
+	}
+	const oneURL, vendorURL, key = `"http://127.0.0.1:8080"]`, "https://vendor.example", `"vendor"`
+	save("worker.py", oneURL, fmt.Sprint(urls, "], timeout=", timeout.Seconds()), "import sys", "import os, sys",
+		vendorURL, "{os.getenv('VENDOR')}", key, "os.getenv('KEY')", "TOKENS = 1000", fmt.Sprint("TOKENS = ", workerMaxTokens))
+	save("worker.mjs", oneURL, fmt.Sprint(urls, "], timeout: ", timeout.Milliseconds()),
+		vendorURL, "${process.env.VENDOR}", key, "process.env.KEY", "TOKENS = 1000", fmt.Sprint("TOKENS = ", workerMaxTokens))
+	source := save("worker/main.go", `"127.0.0.1:8081"}`, fmt.Sprint(addrs, "}, Timeout: ", timeout.Nanoseconds()),
+		vendorURL, `"+os.Getenv("VENDOR")+"`, key, `os.Getenv("KEY")`, "Tokens = 1000", fmt.Sprint("Tokens = ", workerMaxTokens))
 	binary := filepath.Join(project.Dir, "worker")
 	if out, err := exec.CommandContext(t.Context(), "go", "build", "-ldflags", "-s -w", "-o", binary, source).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	f.cluster.WaitSettled(true)
+	c.WaitSettled(true)
+	return workerPrograms{project}
+}
 
-	commands := []*exec.Cmd{project.Command(t, binary), project.Command(t, project.Python, python), project.Command(t, project.Node, node)}
-	for i := range workers {
-		size, tokens := "small", mix.small
-		if i < 6 {
-			size, tokens = "large", mix.large
-		}
-		name := fmt.Sprint(fleetLanguages[i%3], "-", size, "-", i)
-		const maxTokens, prompts = 100, 100 // more than a worker gets through
-		prompt := fmt.Sprintf("%-*s\n", 4*(tokens-maxTokens), name)
-		commands[i%3].Args = append(commands[i%3].Args, saveIn(t, project.Dir, name, strings.Repeat(prompt, prompts)))
+// start runs workers in one process for each language, until the test ends.
+func (p workerPrograms) start(t *testing.T, v *mockVendor, key string, size int, callsOf func(worker int) (group string, estimate int)) {
+	server := httptest.NewServer(v)
+	t.Cleanup(server.Close)
+	dir := t.TempDir()
+	commands := []*exec.Cmd{p.Command(t, "./worker"), p.Command(t, p.Python, "worker.py"), p.Command(t, p.Node, "worker.mjs")}
+	prompts := 4000 / size // more than a worker gets through
+	for i := range size {
+		group, estimate := callsOf(i)
+		name := fmt.Sprint(fleetLanguages[i%3], "-", group, "-", i)
+		prompt := fmt.Sprintf("%-*s\n", 4*(estimate-workerMaxTokens), name)
+		commands[i%3].Args = append(commands[i%3].Args, saveIn(t, dir, name, strings.Repeat(prompt, prompts)))
 	}
-	f.begin = time.Now()
 	for _, cmd := range commands {
+		cmd.Env = append(cmd.Env, "VENDOR="+server.URL, "KEY="+key)
 		runUntilTheEnd(t, cmd)
 	}
-	wait.For(t, harness.Slow, "a call in each language", func() bool {
-		return len(languagesOf(slices.Collect(maps.Keys(f.callsByWorker(f.begin))))) == len(fleetLanguages)
-	})
-	f.started = time.Now()
-	return f
 }
 
 // vendorRecipe returns the recipe's code blocks.
@@ -185,8 +215,8 @@ func runUntilTheEnd(t *testing.T, cmd *exec.Cmd) {
 	}
 	t.Cleanup(func() {
 		err := cmd.Wait()
-		if cmd.ProcessState.Exited() {
-			t.Errorf("%s has ended early: %v", cmd.Path, err)
+		if cmd.ProcessState.Exited() || strings.Contains(stderr.String(), "stopped at") {
+			t.Errorf("a worker of %s has ended early: %v", cmd.Path, err)
 		}
 		if stderr.Len() > 0 {
 			t.Logf("%s wrote:\n%s", cmd.Path, &stderr)
@@ -203,14 +233,6 @@ func languagesOf(workers []string) map[string]bool {
 	return languages
 }
 
-func (f *fleet) callsByWorker(since time.Time) map[string]int {
-	counts := map[string]int{}
-	for _, c := range f.vendor.callsSince(since) {
-		counts[c.worker]++
-	}
-	return counts
-}
-
 // recipeRate returns what a limit of the recipe allows per second.
 func (f *fleet) recipeRate(limit int) float64 { return recipePerMinute[limit] / f.minute.Seconds() }
 
@@ -219,7 +241,7 @@ func (f *fleet) runFor(t *testing.T, d time.Duration) {
 	t.Helper()
 	begin := time.Now()
 	time.Sleep(d)
-	wait.For(t, harness.Slow, "a call of each worker", func() bool { return len(f.callsByWorker(begin)) == workers })
+	wait.For(t, harness.Slow, "a call of each worker", func() bool { return len(f.vendor.callsByWorker(begin)) == workers })
 }
 
 // killOwner returns how many reservations the replica may have missed. A worker reserves right after its last call.
@@ -272,7 +294,7 @@ func (f *fleet) assessUse(t *testing.T) {
 func (f *fleet) assessShares(t *testing.T) {
 	t.Helper()
 	turns := map[string][]int{} // by language and size
-	byWorker := f.callsByWorker(f.started)
+	byWorker := f.vendor.callsByWorker(f.started)
 	if all := slices.Collect(maps.Values(byWorker)); slices.Min(all) < slices.Max(all)/2-1 {
 		t.Errorf("one worker made %d calls and another %d", slices.Min(all), slices.Max(all))
 	}

@@ -2,36 +2,91 @@
 //
 // Each file gets one worker, which sends its lines in order and prints the responses. Any number of these processes can run at once.
 import { readFile } from "node:fs/promises";
-import { Client } from "tokenring";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Client, RateLimited, Refused } from "tokenring";
 
-const MAX_TOKENS = 100; // of a response
-const ATTEMPTS = 5; // a 429 can also mean that the account has run out of credit
+const MAX_TOKENS = 1000; // of a response
+const BACKOFF = [1, 2, 4, 8, 16, 32, 60, 0]; // seconds after each refusal; it ends, since a 429 can also mean that the credit has run out
 
 const limiter = new Client({ urls: ["http://127.0.0.1:8080"] }); // real workers list all nodes
 
 /**
- * @param {string} prompt
- * @returns {Promise<string>}
+ * Returns the tokens that a response reports, or else the estimate.
+ * @param {string} text @param {number} estimate @returns {number}
  */
-async function complete(prompt) {
-  const tokens = Math.floor(Buffer.byteLength(prompt) / 4) + MAX_TOKENS; // must not be below the vendor's count
-  for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
-    await limiter.wait({ limit: ["requests", "tokens"], key: "vendor", cost: [1, tokens] });
-    const request = { method: "POST", body: prompt, signal: AbortSignal.timeout(60000) };
-    const response = await fetch(`https://vendor.example/complete?max_tokens=${MAX_TOKENS}`, request);
-    const text = await response.text();
-    if (response.ok) return text;
-    const asksToWait = response.status === 429 || (response.status === 503 && response.headers.has("Retry-After"));
-    if (!asksToWait) throw new Error(`the vendor responded with ${response.status}`);
-    await limiter.pause({ limit: "tokens", key: "vendor", headers: response.headers });
+function usage(text, estimate) {
+  try {
+    const counts = JSON.parse(text).usage;
+    const used = counts.total_tokens ?? counts.input_tokens + counts.output_tokens;
+    return Number.isInteger(used) && used > 0 ? used : estimate;
+  } catch {
+    return estimate;
   }
-  throw new Error(`the vendor refused ${ATTEMPTS} attempts`);
+}
+
+/**
+ * Makes the daily limit optional.
+ * @param {unknown} error
+ */
+function ignoreUndefined(error) {
+  if (error instanceof Refused && error.code === "unknown_limit") return null;
+  throw error;
+}
+
+/**
+ * Polls, since other workers may return a part of their estimates before the day ends.
+ * @param {number} estimate
+ */
+async function takeDaily(estimate) {
+  for (let delay = 1000; ; delay = Math.min(2 * delay, 600000)) {
+    const day = await limiter.check({ limit: "daily", key: "vendor", cost: estimate });
+    if (day.allowed) return day;
+    if (day.retryAfterMs === null) throw new RateLimited(day);
+    console.error(`waiting for the daily limit, at most ${Math.round(day.retryAfterMs / 1000)} s`);
+    await sleep(Math.min(delay, day.retryAfterMs));
+  }
+}
+
+/** @param {string} prompt @returns {Promise<string>} */
+async function complete(prompt) {
+  const estimate = Math.floor(Buffer.byteLength(prompt) / 4) + MAX_TOKENS;
+  const day = await takeDaily(estimate).catch(ignoreUndefined); // before the rates, or all workers would start at midnight together
+  let used = 0;
+  try {
+    for (const backoff of BACKOFF) {
+      const turn = await limiter.wait({ limit: ["requests", "tokens"], key: "vendor", cost: [1, estimate] });
+      used = estimate; // a call whose response is lost may have used it all
+      const request = { method: "POST", body: prompt, signal: AbortSignal.timeout(60000) };
+      const response = await fetch(`https://vendor.example/complete?max_tokens=${MAX_TOKENS}`, request);
+      const text = await response.text();
+      if (response.ok) {
+        used = usage(text, estimate);
+        await limiter.settle(turn, used, { limit: "tokens" });
+        return text;
+      }
+      used = 0;
+      const asksToWait = response.status === 429 || (response.status === 503 && response.headers.has("Retry-After"));
+      if (!asksToWait) throw new Error(`the vendor responded with ${response.status}`);
+      await limiter.pause({ limit: "tokens", key: "vendor", headers: response.headers });
+      await limiter.pause({ limit: "tokens", key: "vendor", duration: 1000 * backoff }); // the longer pause applies
+    }
+    throw new Error(`the vendor refused ${BACKOFF.length} attempts`);
+  } finally {
+    if (day) await limiter.settle(day, used).catch(ignoreUndefined);
+  }
 }
 
 /** @param {string} path */
 async function work(path) {
-  for (const prompt of (await readFile(path, "utf8")).split(/\r?\n/).filter(Boolean)) {
-    console.log(await complete(prompt));
+  let line = 1;
+  try {
+    for (const prompt of (await readFile(path, "utf8")).split(/\r?\n/)) {
+      if (prompt) console.log(await complete(prompt));
+      line++;
+    }
+  } catch (error) {
+    console.error(`${path}:${line}: stopped at this prompt: ${error}`);
+    process.exitCode = 1;
   }
 }
 
@@ -40,4 +95,4 @@ if (paths.length === 0) {
   console.error("usage: node worker.mjs FILE...");
   process.exit(1);
 }
-Promise.all(paths.map(work)).then(() => limiter.close()); // a worker's error ends the process
+Promise.all(paths.map(work)).then(() => limiter.close());

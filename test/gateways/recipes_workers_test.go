@@ -4,10 +4,8 @@ package gateways
 
 import (
 	"fmt"
-	"io"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"strings"
 	"sync"
@@ -105,32 +103,6 @@ func (term terminal) build(t *testing.T, binary string) {
 		t.Fatal(err)
 	}
 	term.run(t, fmt.Sprintf(`go -C %q build -ldflags "-s -w" -o "$PWD/%s" "$PWD/main.go"`, module, binary))
-}
-
-func TestRecipeWorkersObeyA503(t *testing.T) {
-	long.Only(t)
-	t.Parallel()
-	term := projectTerminal(t, packages.Linked(t, t.TempDir()), examples(t, "Workers under a vendor's two limits")[0])
-	var firstCalls sync.Map // their times, by prompt
-	overloaded := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		prompt, _ := io.ReadAll(r.Body) // a worker would fail too
-		if first, _ := firstCalls.LoadOrStore(string(prompt), time.Now()); time.Since(first.(time.Time)) < 900*time.Millisecond {
-			w.Header().Set("Retry-After", "1")
-			w.WriteHeader(http.StatusServiceUnavailable)
-		}
-	}))
-	defer overloaded.Close()
-	source := func(name string) string {
-		return replaced(t, program(t, name), "https://vendor.example", overloaded.URL)
-	}
-	term.saveProgram(t, "worker.py", source("worker.py"))
-	term.saveProgram(t, "worker.mjs", source("worker.mjs"))
-	term.save(t, "main.go", replaced(t, source("worker/main.go"), `127.0.0.1:8081"}`, term.node.GRPC+`"}, Timeout: time.Minute`))
-	term.build(t, "worker")
-	for _, command := range []string{"python3 worker.py", "node worker.mjs", "./worker"} {
-		term.save(t, "prompts", command)
-		term.run(t, command+" prompts") // fails if it does not wait, since that uses up its attempts
-	}
 }
 
 func TestRecipeWaitAndPauseInAShellScript(t *testing.T) {

@@ -6,7 +6,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -14,15 +17,18 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/tokenring/tokenring/transport/client"
 )
 
-const (
-	maxTokens = 100 // of a response
-	attempts  = 5   // a 429 can also mean that the account has run out of credit
-)
+const maxTokens = 1000 // of a response
+
+// backoff has the seconds after each refusal. It ends, since a 429 can also mean that the credit has run out.
+var backoff = []int{1, 2, 4, 8, 16, 32, 60, 0}
+
+var vendor = &http.Client{Timeout: time.Minute}
 
 func main() {
 	paths := os.Args[1:]
@@ -35,62 +41,125 @@ func main() {
 		log.Fatal(err)
 	}
 	limiter.Start()
-	defer limiter.Close(context.Background())
 
-	// The transport waits before each request, and pauses the key after a 429, or a 503 with Retry-After.
-	vendor := &http.Client{
-		Transport: limiter.RoundTripper(client.RoundTripperConfig{Key: "vendor", Choose: chooseCosts}),
-		Timeout:   15 * time.Minute, // includes the wait, which can be max_pause plus max_wait
-	}
+	ctx := context.Background()
 	var workers sync.WaitGroup
+	var status atomic.Int32
 	for _, path := range paths {
 		workers.Go(func() {
-			if err := work(vendor, path); err != nil {
-				log.Fatal(err)
+			if err := work(ctx, limiter, path); err != nil {
+				log.Print(err)
+				status.Store(1)
 			}
 		})
 	}
 	workers.Wait()
+	limiter.Close(ctx)
+	os.Exit(int(status.Load()))
 }
 
-func chooseCosts(r *http.Request, check *client.Check) bool {
-	tokens := r.ContentLength/4 + maxTokens // must not be below the vendor's count
-	check.Limits = []string{"requests", "tokens"}
-	check.Costs = []int64{1, tokens}
-	return true
-}
-
-func work(vendor *http.Client, path string) error {
+func work(ctx context.Context, limiter *client.Client, path string) error {
 	prompts, err := os.ReadFile(path)
 	if err != nil {
 		return err
 	}
-	isLineEnd := func(r rune) bool { return r == '\r' || r == '\n' }
-	for prompt := range strings.FieldsFuncSeq(string(prompts), isLineEnd) {
-		text, err := complete(vendor, prompt)
-		if err != nil {
-			return err
+	for i, line := range strings.Split(string(prompts), "\n") {
+		if prompt := strings.TrimSuffix(line, "\r"); prompt != "" {
+			text, err := complete(ctx, limiter, prompt)
+			if err != nil {
+				return fmt.Errorf("%s:%d: stopped at this prompt: %w", path, i+1, err)
+			}
+			fmt.Printf("%s\n", text)
 		}
-		fmt.Println(text)
 	}
 	return nil
 }
 
-func complete(vendor *http.Client, prompt string) (string, error) {
-	for range attempts {
+func complete(ctx context.Context, limiter *client.Client, prompt string) ([]byte, error) {
+	estimate := int64(len(prompt)/4 + maxTokens)
+	daily := client.Check{Limit: "daily", Key: "vendor", Cost: estimate}
+	rates := client.Check{Limits: []string{"requests", "tokens"}, Key: "vendor", Costs: []int64{1, estimate}}
+	var used int64
+	settle := func(check client.Check, taken client.Answer, limit string) {
+		if _, err := limiter.Settle(ctx, check, taken, limit, used); err != nil {
+			log.Print(err)
+		}
+	}
+	day, err := takeDaily(ctx, limiter, daily) // before the rates, or all workers would start at midnight together
+	if err == nil {
+		defer settle(daily, day, "daily")
+	} else if refusal, ok := errors.AsType[*client.Error](err); !ok || refusal.Code != "unknown_limit" { // the limit is optional
+		return nil, err
+	}
+	for _, seconds := range backoff {
+		turn, err := limiter.WaitCheck(ctx, rates)
+		if err != nil {
+			return nil, err
+		}
+		used = estimate // a call whose response is lost may have used it all
 		response, err := vendor.Post(fmt.Sprint("https://vendor.example/complete?max_tokens=", maxTokens), "text/plain", strings.NewReader(prompt))
 		if err != nil {
-			return "", err
+			return nil, err
 		}
 		text, err := io.ReadAll(response.Body)
 		response.Body.Close()
-		if response.StatusCode == http.StatusOK {
-			return string(text), err
+		if response.StatusCode/100 == 2 {
+			used = usage(text, estimate)
+			settle(rates, turn, "tokens")
+			return text, err
 		}
+		used = 0
 		overloaded := response.StatusCode == http.StatusServiceUnavailable && response.Header.Get("Retry-After") != ""
 		if response.StatusCode != http.StatusTooManyRequests && !overloaded {
-			return "", fmt.Errorf("the vendor responded with %s", response.Status)
+			return nil, fmt.Errorf("the vendor responded with %s", response.Status)
+		}
+		pause := max(retryAfter(response.Header), time.Duration(seconds)*time.Second)
+		if _, err := limiter.Pause(ctx, "tokens", "vendor", pause); err != nil {
+			return nil, err
 		}
 	}
-	return "", fmt.Errorf("the vendor refused %d attempts", attempts)
+	return nil, fmt.Errorf("the vendor refused %d attempts", len(backoff))
+}
+
+// takeDaily polls, since other workers may return a part of their estimates before the day ends.
+func takeDaily(ctx context.Context, limiter *client.Client, daily client.Check) (client.Answer, error) {
+	for delay := time.Second; ; delay = min(2*delay, 10*time.Minute) {
+		day, err := limiter.Check(ctx, daily)
+		if err != nil || day.Allowed {
+			return day, err
+		}
+		if day.RetryAfter == client.Never {
+			return day, fmt.Errorf("the daily limit will never allow %d tokens", daily.Cost)
+		}
+		log.Printf("waiting for the daily limit, at most %.0f s", day.RetryAfter.Seconds())
+		time.Sleep(min(delay, day.RetryAfter))
+	}
+}
+
+// usage returns the tokens that a response reports, or else the estimate.
+func usage(text []byte, estimate int64) int64 {
+	var response struct {
+		Usage struct {
+			Total  uint32 `json:"total_tokens"`
+			Input  uint32 `json:"input_tokens"`
+			Output uint32 `json:"output_tokens"`
+		}
+	}
+	if json.Unmarshal(text, &response) != nil {
+		return estimate
+	}
+	counts := response.Usage
+	return cmp.Or(int64(counts.Total), int64(counts.Input+counts.Output), estimate)
+}
+
+// retryAfter returns how long the vendor asks to wait, or 0.
+func retryAfter(h http.Header) time.Duration {
+	delay, err := time.ParseDuration(h.Get("Retry-After-Ms") + "ms")
+	if err != nil {
+		delay, _ = time.ParseDuration(h.Get("Retry-After") + "s")
+	}
+	if date, err := http.ParseTime(h.Get("Retry-After")); err == nil {
+		delay = time.Until(date)
+	}
+	return min(delay, 24*time.Hour) // nodes refuse a longer pause
 }
