@@ -26,7 +26,7 @@ type goDriver struct {
 
 type estimate struct {
 	check  goclient.Check
-	answer goclient.Answer
+	answer *goclient.Answer
 }
 
 func (g *goDriver) do(c command) reply {
@@ -73,7 +73,7 @@ func (g *goDriver) run(c command) reply {
 			time.AfterFunc(time.Duration(c.CancelMS)*time.Millisecond, cancel)
 		}
 		a, err := cl.WaitCheck(ctx, check)
-		g.kept.Store(c.ID, estimate{check, a})
+		g.kept.Store(c.ID, estimate{check, &a})
 		return replyOf(a, err)
 	case "pause":
 		check.Look, check.Pause = true, time.Duration(c.PauseMS)*time.Millisecond
@@ -89,7 +89,7 @@ func (g *goDriver) run(c command) reply {
 		check.Cost = -check.Cost
 	}
 	a, err := cl.Check(ctx, check)
-	g.kept.Store(c.ID, estimate{check, a})
+	g.kept.Store(c.ID, estimate{check, &a})
 	return replyOf(a, err)
 }
 

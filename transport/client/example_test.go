@@ -121,7 +121,7 @@ func ExampleClient_Check_llmBudget() {
 		if reserved.Lease != "" {
 			defer c.Release(ctx, reserved.Lease)
 		}
-		settled, err := c.Settle(ctx, check, reserved, "llm-tokens", model())
+		settled, err := c.Settle(ctx, check, &reserved, "llm-tokens", model())
 		fmt.Println("used:", settled.Used)
 		return err
 	}

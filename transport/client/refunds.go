@@ -8,14 +8,16 @@ import (
 )
 
 // Settle charges or refunds the difference between the cost of an allowed check and the tokens that were used. a is the
-// answer to that check, and limit names one of its limits. Call it once, with 0 if the work has used nothing. The refund
+// answer to that check, and limit names one of its limits. used is 0 if the work has used nothing. The refund
 // counts even while other callers wait. Like any charge, it ignores the end of ctx.
+//
+// Settle marks the limit in a, and refuses to settle it again. Calls with the same answer must not run concurrently.
 //
 // A degraded check may or may not have been counted, so only usage beyond its cost is settled.
 // Settle returns the answer to the charge or refund, or that of the limit in a if nothing is due.
-func (c *Client) Settle(ctx context.Context, check Check, a Answer, limit string, used int64) (Answer, error) {
+func (c *Client) Settle(ctx context.Context, check Check, a *Answer, limit string, used int64) (Answer, error) {
 	at := max(slices.Index(check.Limits, limit), 0)
-	parts := check.partsOf(&a)
+	parts := check.partsOf(a)
 	switch {
 	case used < 0:
 		return Answer{}, &Error{invalidArgument, fmt.Sprintf("used: %d is negative: expected the tokens that were used, 0 or more", used)}
@@ -25,7 +27,10 @@ func (c *Client) Settle(ctx context.Context, check Check, a Answer, limit string
 		return Answer{}, &Error{invalidArgument, fmt.Sprintf("limit: the check has no limit %q: expected one of %q", limit, cmp.Or(limitsOf(&check), "default"))}
 	case check.size() > 1 && slices.Contains(check.Limits[at+1:], limit):
 		return Answer{}, &Error{invalidArgument, fmt.Sprintf("limit: the check has several keys for %q: expected a charge for each", limit)}
+	case a.settled&(1<<at) != 0:
+		return Answer{}, &Error{invalidArgument, fmt.Sprintf("limit: %q is already settled: expected one settlement for each limit of an answer", check.limitAt(at))}
 	}
+	a.settled |= 1 << at
 	part, due := parts[at], used-check.costAt(at)
 	if due == 0 || due < 0 && !part.tookTokens() {
 		return part, nil

@@ -31,6 +31,29 @@ func TestNegativeChargeInABatchForAnOlderNode(t *testing.T) {
 	})
 }
 
+func TestSettleRefundsOnce(t *testing.T) {
+	withVendor(t, func(t *testing.T, c *client.Client, w *wire) {
+		for _, check := range []client.Check{{Limit: "tokens", Key: "alone", Cost: 100}, call(100)} {
+			a, err := c.Check(t.Context(), check)
+			if err != nil {
+				t.Fatal(err)
+			}
+			limits := check.Limits
+			if limits == nil {
+				limits = []string{check.Limit}
+			}
+			for _, limit := range limits {
+				_, first := c.Settle(t.Context(), check, &a, limit, 0)
+				sent := w.checks.Load()
+				_, second := c.Settle(t.Context(), check, &a, limit, 0)
+				if first != nil || !isRefusal(second, "invalid_argument", limit) || w.checks.Load() != sent {
+					t.Errorf("%s: %v, and then %v after %d more checks", limit, first, second, w.checks.Load()-sent)
+				}
+			}
+		}
+	})
+}
+
 func TestSettleSendsNothing(t *testing.T) {
 	withVendor(t, func(t *testing.T, c *client.Client, w *wire) {
 		for name, test := range map[string]struct {
@@ -45,7 +68,7 @@ func TestSettleSendsNothing(t *testing.T) {
 			"an exact estimate":   {client.Answer{Allowed: true}, "tokens", 100, false},
 			"a degraded estimate": {client.Answer{Allowed: true, Degraded: true}, "tokens", 1, false},
 		} {
-			_, err := c.Settle(t.Context(), call(100), test.answer, test.limit, test.used)
+			_, err := c.Settle(t.Context(), call(100), &test.answer, test.limit, test.used)
 			if isRefusal(err, "invalid_argument", "expected") != test.refused || w.checks.Load() > 0 {
 				t.Errorf("%s: %v, after %d checks", name, err, w.checks.Load())
 			}

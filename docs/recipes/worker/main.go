@@ -81,7 +81,7 @@ func complete(ctx context.Context, limiter *client.Client, prompt string) ([]byt
 	rates := client.Check{Limits: []string{"requests", "tokens"}, Key: "vendor", Costs: []int64{1, estimate}}
 	var used int64
 	settle := func(check client.Check, taken client.Answer, limit string) {
-		if _, err := limiter.Settle(ctx, check, taken, limit, used); err != nil {
+		if _, err := limiter.Settle(ctx, check, &taken, limit, used); err != nil {
 			log.Print(err)
 		}
 	}
