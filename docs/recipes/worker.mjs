@@ -7,6 +7,7 @@ import { Client, RateLimited, Refused } from "tokenring";
 
 const MAX_TOKENS = 1000; // of a response
 const BACKOFF = [1, 2, 4, 8, 16, 32, 60, 0]; // seconds after each refusal; it ends, since a 429 can also mean that the credit has run out
+const USAGE_PARTS = ["prompt_tokens", "completion_tokens", "input_tokens", "output_tokens", "cache_creation_input_tokens"]; // if there is no total
 
 const limiter = new Client({ urls: ["http://127.0.0.1:8080"] }); // real workers list all nodes
 
@@ -17,7 +18,7 @@ const limiter = new Client({ urls: ["http://127.0.0.1:8080"] }); // real workers
 function usage(text, estimate) {
   try {
     const counts = JSON.parse(text).usage;
-    const used = counts.total_tokens ?? counts.input_tokens + counts.output_tokens;
+    const used = counts.total_tokens || USAGE_PARTS.reduce((sum, part) => sum + (counts[part] ?? 0), 0);
     return Number.isInteger(used) && used > 0 ? used : estimate;
   } catch {
     return estimate;
@@ -65,7 +66,8 @@ async function complete(prompt) {
         return text;
       }
       used = 0;
-      const asksToWait = response.status === 429 || (response.status === 503 && response.headers.has("Retry-After"));
+      const namesTime = response.headers.get("Retry-After") || response.headers.get("Retry-After-Ms");
+      const asksToWait = response.status === 429 || (response.status >= 500 && namesTime);
       if (!asksToWait) throw new Error(`the vendor responded with ${response.status}`);
       await limiter.pause({ limit: "tokens", key: "vendor", headers: response.headers });
       await limiter.pause({ limit: "tokens", key: "vendor", duration: 1000 * backoff }); // the longer pause applies

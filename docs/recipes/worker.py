@@ -3,6 +3,7 @@
 Each file gets one worker, which sends its lines in order and prints the responses. Any number of these processes can run at once.
 """
 import json
+import signal
 import sys
 import time
 from collections.abc import Iterator
@@ -16,6 +17,7 @@ import tokenring
 
 MAX_TOKENS = 1000  # of a response
 BACKOFF = [1, 2, 4, 8, 16, 32, 60, 0]  # seconds after each refusal; it ends, since a 429 can also mean that the credit has run out
+USAGE_PARTS = ["prompt_tokens", "completion_tokens", "input_tokens", "output_tokens", "cache_creation_input_tokens"]  # if there is no total
 
 limiter = tokenring.Client(["http://127.0.0.1:8080"])  # real workers list all nodes
 
@@ -24,8 +26,8 @@ def usage(text: str, estimate: int) -> int:
     """Returns the tokens that a response reports, or else the estimate."""
     try:
         counts = json.loads(text)["usage"]
-        used = counts["total_tokens"] if "total_tokens" in counts else counts["input_tokens"] + counts["output_tokens"]
-    except (ValueError, LookupError, TypeError):
+        used = counts.get("total_tokens") or sum(counts.get(part) or 0 for part in USAGE_PARTS)
+    except (ValueError, LookupError, TypeError, AttributeError):
         return estimate
     return used if isinstance(used, int) and used > 0 else estimate
 
@@ -70,7 +72,8 @@ def complete(prompt: bytes) -> str:
             except HTTPError as error:
                 error.close()
                 used = 0
-                asks_to_wait = error.code == 429 or (error.code == 503 and "Retry-After" in error.headers)
+                names_time = error.headers["Retry-After"] or error.headers["Retry-After-Ms"]
+                asks_to_wait = error.code == 429 or (error.code >= 500 and names_time)
                 if not asks_to_wait:
                     raise
                 limiter.pause("tokens", "vendor", error.headers)
@@ -98,6 +101,7 @@ def work(path: str) -> bool:
 paths = sys.argv[1:]
 if not paths:
     sys.exit("usage: python3 worker.py FILE...")
+signal.signal(signal.SIGINT, signal.SIG_DFL)  # after a KeyboardInterrupt, the threads would send all remaining prompts
 with closing(limiter), ThreadPoolExecutor(len(paths)) as workers:
     finished = list(workers.map(work, paths))
 sys.exit(0 if all(finished) else 1)

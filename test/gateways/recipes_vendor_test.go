@@ -35,6 +35,17 @@ func (v *scriptedVendor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case prompt == "503" && attempt == 1:
 		w.Header().Set("Retry-After", "2")
 		w.WriteHeader(http.StatusServiceUnavailable)
+	case prompt == "529" && attempt == 1:
+		w.Header().Set("Retry-After-Ms", "1")
+		w.WriteHeader(529)
+	case prompt == "unix" && attempt == 1:
+		w.Header().Set("Retry-After", "1700000000")
+		w.WriteHeader(http.StatusTooManyRequests)
+	case prompt == "skew" && attempt == 1:
+		now := time.Now().UTC().Add(time.Hour)
+		w.Header().Set("Date", now.Format(http.TimeFormat))
+		w.Header().Set("Retry-After", now.Add(time.Second).Format(http.TimeFormat))
+		w.WriteHeader(http.StatusTooManyRequests)
 	case prompt == "400":
 		w.WriteHeader(http.StatusBadRequest)
 	case prompt == "cut":
@@ -74,6 +85,9 @@ func TestRecipeWorkerHandlesEachResponse(t *testing.T) {
 			if string(out) != "waits\none\n" {
 				t.Errorf("at the daily limit, the worker printed %q", out)
 			}
+			// One Ctrl-C ends a worker that waits. With --foreground, timeout passes the signal on only once.
+			term.run(t, "tokenring limits set daily --quota 1500/day; timeout --foreground -s KILL 60 "+command+` prompts 2>log &
+				exec <log; read -r; kill -INT $!; wait $! && exit 1; test $? = 130`)
 			term.run(t, "tokenring limits set daily --quota 999/day; "+worker+" && exit 1; test $? = 1") // below the estimate
 			term.run(t, "tokenring limits rm daily; "+worker)
 		})
@@ -109,7 +123,9 @@ func wantDailyUsage(t *testing.T, term terminal, worker string) {
 		{`{"usage":{"prompt_tokens":3,"completion_tokens":4,"total_tokens":7}}`, 7, false},
 		{`{"usage":{"input_tokens":1000,"output_tokens":500}}`, 1500, false},
 		{"ok\n{}\n[]\n" + `{"usage":null}` + "\n" + `{"usage":{"total_tokens":-1}}`, 5*estimate + 3 + 7, false},
-		{"429\n503", 2 * estimate, false},
+		{`{"usage":{"prompt_tokens":3,"completion_tokens":4,"total_tokens":null}}`, 7, false},
+		{`{"usage":{"input_tokens":3,"cache_creation_input_tokens":500,"cache_read_input_tokens":90}}`, 503, false},
+		{"429\n503\n529\nunix\nskew", 5*estimate + 2, false},
 		{"\n400\nok", 0, true},
 		{"\ncut\nok", estimate, true},
 	} {

@@ -109,7 +109,8 @@ func complete(ctx context.Context, limiter *client.Client, prompt string) ([]byt
 			return text, err
 		}
 		used = 0
-		overloaded := response.StatusCode == http.StatusServiceUnavailable && response.Header.Get("Retry-After") != ""
+		namesTime := response.Header.Get("Retry-After") != "" || response.Header.Get("Retry-After-Ms") != ""
+		overloaded := response.StatusCode >= 500 && namesTime
 		if response.StatusCode != http.StatusTooManyRequests && !overloaded {
 			return nil, fmt.Errorf("the vendor responded with %s", response.Status)
 		}
@@ -140,16 +141,20 @@ func takeDaily(ctx context.Context, limiter *client.Client, daily client.Check) 
 func usage(text []byte, estimate int64) int64 {
 	var response struct {
 		Usage struct {
-			Total  uint32 `json:"total_tokens"`
-			Input  uint32 `json:"input_tokens"`
-			Output uint32 `json:"output_tokens"`
+			Total      uint32 `json:"total_tokens"`
+			Prompt     uint32 `json:"prompt_tokens"`
+			Completion uint32 `json:"completion_tokens"`
+			Input      uint32 `json:"input_tokens"`
+			Output     uint32 `json:"output_tokens"`
+			CacheWrite uint32 `json:"cache_creation_input_tokens"`
 		}
 	}
 	if json.Unmarshal(text, &response) != nil {
 		return estimate
 	}
 	counts := response.Usage
-	return cmp.Or(int64(counts.Total), int64(counts.Input+counts.Output), estimate)
+	parts := counts.Prompt + counts.Completion + counts.Input + counts.Output + counts.CacheWrite
+	return cmp.Or(int64(counts.Total), int64(parts), estimate)
 }
 
 // retryAfter returns how long the vendor asks to wait, or 0.
@@ -159,7 +164,11 @@ func retryAfter(h http.Header) time.Duration {
 		delay, _ = time.ParseDuration(h.Get("Retry-After") + "s")
 	}
 	if date, err := http.ParseTime(h.Get("Retry-After")); err == nil {
-		delay = time.Until(date)
+		now, _ := http.ParseTime(h.Get("Date")) // the vendor's clock may differ from ours
+		delay = cmp.Or(delay, date.Sub(cmp.Or(now, time.Now())))
+	}
+	if delay >= 366*24*time.Hour { // a mistake, such as a Unix time in place of seconds
+		return 0
 	}
 	return min(delay, 24*time.Hour) // nodes refuse a longer pause
 }
