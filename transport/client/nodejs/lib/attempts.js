@@ -119,6 +119,10 @@ class Attempts {
   /** @param {Node} node @param {Request} request @param {import("./http").Reply} reply */
   read(node, request, reply) {
     const { status } = reply;
+    if (status === 408) { // the node or this process has stalled, so the request is not to blame
+      this.fail("it gave up reading the request", false);
+      return null;
+    }
     const body = parse(reply.text);
     const refusal = objectOf(body.error);
     const wrongPort = request.body && refusal.code === "not_found";

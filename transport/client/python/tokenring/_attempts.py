@@ -112,6 +112,9 @@ class Attempts:
 
     def _read(self, node: Node, request: Request, response: Response) -> Steps[Reply | None]:
         status, body = response.status, parse(response.body)
+        if status == 408:  # the node or this process has stalled, so the request is not to blame
+            yield from self._fail("it gave up reading the request", lost=False)
+            return None
         refusal = body.get("error")
         code, message = (refusal.get("code"), refusal.get("message")) if isinstance(refusal, dict) else (None, None)
         wrong_port = request.fields and code == "not_found"
