@@ -4,6 +4,8 @@ package clients
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"testing"
 	"time"
 
@@ -157,6 +159,20 @@ func TestLateSlotIsReleased(t *testing.T) {
 		n.Continue()
 		wait.For(t, harness.Slow, "the late check", func() bool { return checks() > before })
 		awaitFree(t, n, "one", d.key("late"))
+	})
+}
+
+// A node that has stalled for its read timeout responds like this.
+func TestRequestTimeoutFollowsThePolicy(t *testing.T) {
+	stalled := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, `{"error":{"code":"invalid_argument","message":"the request did not arrive within 10s"}}`, http.StatusRequestTimeout)
+	}))
+	t.Cleanup(stalled.Close)
+	each(t, overHTTP, func(t *testing.T, d *driver) {
+		r := d.connectAt("allow", patient, stalled.Listener.Addr().String()).call("check", check{Limit: "rps", Key: "k"})
+		if !r.Allowed || !r.Degraded {
+			t.Errorf("%+v, expected the failure policy", r)
+		}
 	})
 }
 
