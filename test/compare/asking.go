@@ -13,12 +13,9 @@ const (
 	today = "tokenring"
 	// released is the first release. Its nodes ask each other in frames and not over gRPC, and ask the holder of a
 	// bucket each time that it denies.
-	released    = "tokenring-7878725"
-	lastRelease = "tokenring-1a945fd"
+	released = "tokenring-7878725"
 	// beforeColocation is v0.4.0, against which F27 measures the gains of colocated limits and of the cached slot map.
 	beforeColocation = "tokenring-72a1f5d"
-	// fastest has had the best ratios to other limiters for Envoy's calls and for batches.
-	fastest = "tokenring-56d3547"
 )
 
 // asking compares nodes that ask each other with those of the first release. F15 is a client that goes on after it

@@ -94,7 +94,7 @@ func (r *run) envoyRates(ctx context.Context, ours, theirs envoyServer) error {
 		name       string
 		keys       []string
 		rate, tail float64
-	}{{"1", userKeys[:1], 2.5, 0.5}, {"4", userKeys[:4], 2, 0}, {"8", userKeys, 2, 0}, {"8 with small limits", smallKeys, 2, 0}} {
+	}{{"1", userKeys[:1], 2.5, 0.5}, {"4", userKeys[:4], 2.5, 0}, {"8", userKeys, 2.3, 0}, {"8 with small limits", smallKeys, 2, 0}} {
 		name, keys := "Envoy's calls, descriptors: "+goal.name, goal.keys
 		s, err := r.contest(ctx, contest{name: name, callers: envoyCallers, batch: 1, of: []contestant{
 			ours.contestant("tokenring", keys), theirs.contestant("reference", keys),

@@ -37,6 +37,7 @@ func main() {
 	only := flag.String("only", "", "comma-separated goals, such as F5,F11, of F1 to F28; F6 to F10 are measured together")
 	seed := flag.Uint64("seed", 1, "of the random rules and requests of F22")
 	dir := flag.String("dir", "", "directory with the binaries that run.sh builds; logs go there")
+	releases := flag.String("releases", "", "for F26 and F28: the commits of all releases, the oldest first, separated by spaces")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
@@ -49,6 +50,9 @@ func main() {
 		err = serve(*kind, *addr, *redisURL)
 	default:
 		r := &run{rounds: *rounds, duration: *duration, seed: *seed, chart: *chart, lab: &lab{dir: *dir, program: today, limits: limitsFile, port: 21000}}
+		for commit := range strings.FieldsSeq(*releases) {
+			r.releases = append(r.releases, today+"-"+commit)
+		}
 		err = r.all(ctx, *only, *out)
 	}
 	if err != nil {
@@ -63,7 +67,8 @@ type run struct {
 	rounds   int
 	duration time.Duration
 	seed     uint64
-	chart    string // path; "" draws none
+	chart    string   // path; "" draws none
+	releases []string // their programs, the oldest first
 	rows     []row
 }
 
@@ -80,7 +85,7 @@ var parts = []part{
 	{"F16", (*run).idle}, {"F17", (*run).state}, {"F19", (*run).exactness}, {"F20", (*run).behindEnvoy},
 	{"F21", (*run).asRedis}, {"F22", (*run).differential},
 	{"F23", (*run).atFixedRate}, {"F24", (*run).duringEvents}, {"F25", (*run).clusterSize}, {"F26", (*run).besideLastRelease},
-	{"F27", (*run).colocation}, {"F28", (*run).besideFastest},
+	{"F27", (*run).colocation}, {"F28", (*run).besideBestRelease},
 }
 
 // chosen returns the parts that measure any of some goals, all for none.
@@ -104,6 +109,9 @@ func chosen(only string) ([]part, error) {
 func (r *run) all(ctx context.Context, only, out string) error {
 	if r.rounds < 1 || r.duration <= 0 {
 		return errors.New("-rounds and -duration: want both above zero")
+	}
+	if len(r.releases) < 2 {
+		return errors.New("-releases: want the commits of test/released/commits, as run.sh passes them")
 	}
 	some, err := chosen(only)
 	if err != nil {

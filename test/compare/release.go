@@ -1,9 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"os/exec"
 	"path/filepath"
+	"regexp"
+	"slices"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -23,6 +28,7 @@ type setup struct {
 	name      string
 	nodes     int
 	flags     []string
+	resp      bool // the nodes have a RESP port, which v0.1.0 lacks
 	workloads func(ctx context.Context, s *system, d *dials) []workload
 }
 
@@ -37,12 +43,13 @@ func (r *run) besideLastRelease(ctx context.Context) error {
 		return err
 	}
 	defer redis.stop()
+	lastRelease := r.releases[len(r.releases)-1]
 	for _, s := range []setup{
-		{"1 node", 1, nil, onOneNode},
-		{"3 nodes", 3, []string{"--envoy-config", rules}, onThreeNodes},
-		{"Redis mode", 1, []string{"--backend", "redis", "--redis-url", r.lab.redisURL}, overHTTP},
+		{"1 node", 1, nil, true, onOneNode},
+		{"3 nodes", 3, []string{"--envoy-config", rules}, true, onThreeNodes},
+		{"Redis mode", 1, []string{"--backend", "redis", "--redis-url", r.lab.redisURL}, true, overHTTP},
 	} {
-		err := r.runBoth(ctx, lastRelease, s, func(name string, all samples) {
+		err := r.runBeside(ctx, []string{lastRelease}, s, func(name string, all samples) {
 			r.atLeast("F26", name+": rate to the last release", all.ratio(today, lastRelease, rate), 0.98)
 		})
 		if err != nil {
@@ -52,27 +59,74 @@ func (r *run) besideLastRelease(ctx context.Context) error {
 	return nil
 }
 
-// besideFastest is F28: the workloads of F8 and F20, beside the commit that has had the best figures for them.
-func (r *run) besideFastest(ctx context.Context) error {
+// besideBestRelease is F28. It compares each figure with the release that is best at it, since small losses add up over releases.
+func (r *run) besideBestRelease(ctx context.Context) error {
 	rules, err := writeRules(filepath.Join(r.lab.dir, "release"), benchDomain())
 	if err != nil {
 		return err
 	}
-	return r.runBoth(ctx, fastest, setup{"3 nodes", 3, []string{"--envoy-config", rules}, batchesAndEnvoy}, func(name string, all samples) {
-		r.note("F28", name+": rate to 56d3547", all.ratio(today, fastest, rate))
-		r.note("F28", "the same: CPU per check", all.ratio(today, fastest, cpu))
-	})
+	local, err := r.localChecks(ctx)
+	if err != nil {
+		return err
+	}
+	r.reportBest("BenchmarkCheckLocal", local, 1.1)
+	for _, s := range []setup{
+		{"1 node", 1, nil, false, plainChecks},
+		{"3 nodes", 3, nil, false, plainChecks},
+		{"3 nodes", 3, []string{"--envoy-config", rules}, true, pipelinesAndEnvoy},
+	} {
+		releases := r.releases
+		if s.resp {
+			releases = releases[1:]
+		}
+		if err := r.runBeside(ctx, releases, s, func(name string, all samples) { r.reportBest(name, all, 1.03) }); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-// runBoth measures today's program and another one, and passes the samples of each workload to report.
-func (r *run) runBoth(ctx context.Context, other string, of setup, report func(name string, all samples)) error {
+// reportBest adds a row for the release that needs the least CPU time.
+func (r *run) reportBest(name string, all samples, most float64) {
+	measured := slices.DeleteFunc(slices.Clone(r.releases), func(release string) bool { return all[release] == nil })
+	best := slices.MinFunc(measured, func(a, b string) int { return cmp.Compare(all.ratio(a, today, cpu), all.ratio(b, today, cpu)) })
+	r.atMost("F28", name+": CPU per check to "+best, all.ratio(today, best, cpu), most)
+}
+
+var benchmarkResult = regexp.MustCompile(`(\d+)[.\d]* ns/op`)
+
+// localChecks runs BenchmarkCheckLocal of each program in turn.
+func (r *run) localChecks(ctx context.Context) (samples, error) {
+	all := samples{}
+	for range r.rounds {
+		for _, program := range append([]string{today}, r.releases...) {
+			out, err := exec.CommandContext(ctx, filepath.Join(r.lab.dir, program+".test"),
+				"-test.run=^$", "-test.bench=^BenchmarkCheckLocal$/^overrides=0$").CombinedOutput()
+			result := benchmarkResult.FindSubmatch(out)
+			if err != nil || result == nil {
+				return nil, fmt.Errorf("the benchmark of %s has no result (%v): %s", program, err, out)
+			}
+			took, _ := time.ParseDuration(string(result[1]) + "ns") // digits only
+			all[program] = append(all[program], sample{cpu: took})
+			r.progress("%-28s %-22s %v", "BenchmarkCheckLocal", program, took)
+		}
+	}
+	return all, nil
+}
+
+// runBeside measures today's program and others, and passes the samples of each workload to report.
+func (r *run) runBeside(ctx context.Context, others []string, of setup, report func(name string, all samples)) error {
 	ctx, hangUp := context.WithCancel(ctx)
 	defer hangUp()
 	var d dials
 	var contests []contest
-	for _, program := range []string{today, other} {
+	start := r.lab.cluster
+	if of.resp {
+		start = r.lab.respCluster
+	}
+	for _, program := range append([]string{today}, others...) {
 		r.lab.program = program
-		s, err := r.lab.respCluster(ctx, program, of.nodes, of.flags...)
+		s, err := start(ctx, program, of.nodes, of.flags...)
 		r.lab.program = today
 		if err != nil {
 			return err
@@ -133,12 +187,20 @@ func onThreeNodes(ctx context.Context, s *system, d *dials) []workload {
 	return append(all, envoyCalls(envoys)...)
 }
 
-func batchesAndEnvoy(_ context.Context, s *system, d *dials) []workload {
-	first, envoys := d.dial(s.grpc[:1]), d.dialEnvoy(s.grpc)
+func plainChecks(ctx context.Context, s *system, d *dials) []workload {
+	conns, client := d.dial(s.grpc), d.client(s.grpc)
 	if d.err != nil {
 		return nil
 	}
-	return append(envoyCalls(envoys), envoyCall(envoys, "8 with small limits", smallKeys), inBatches(first))
+	return append(overHTTP(ctx, s, d), inBatches(conns), workload{"Go client", crowd, 1, loadgen.Client(client, limitName), loadgen.KeysOf(users(keys))})
+}
+
+func pipelinesAndEnvoy(ctx context.Context, s *system, d *dials) []workload {
+	envoys := d.dialEnvoy(s.grpc)
+	if d.err != nil {
+		return nil
+	}
+	return append(envoyCalls(envoys), envoyCall(envoys, "8 with small limits", smallKeys), overRESP(ctx, s)[1])
 }
 
 func inBatches(conns []*grpc.ClientConn) workload {

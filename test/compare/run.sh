@@ -18,16 +18,24 @@ if [[ "$*" != *-only* || "$*" == *F2[023]* ]]; then
 	go build -o "$bin/ratelimit" github.com/envoyproxy/ratelimit/src/service_cmd
 fi
 cd "$top"
-go build $(docs/deploy/flags.sh) -o "$bin/tokenring" ./cmd/tokenring
+flags=$(docs/deploy/flags.sh)
+go build $flags -o "$bin/tokenring" ./cmd/tokenring
 
+releases=($(awk '/^[^#]/ {print $1}' test/released/commits))
 sources=$(mktemp -d)
 trap 'rm -rf "$sources"' EXIT
 build_release() { # commit
 	git archive --prefix "$1/" "$1" | tar -x -C "$sources"
-	go -C "$sources/$1" build $(docs/deploy/flags.sh) -o "$bin/tokenring-$1" ./cmd/tokenring
+	go -C "$sources/$1" build $flags -o "$bin/tokenring-$1" ./cmd/tokenring
 }
 if [[ "$*" != *-only* || "$*" == *F1[568]* ]]; then build_release 7878725; fi
-if [[ "$*" != *-only* || "$*" == *F26* ]]; then build_release 1a945fd; fi
+if [[ "$*" != *-only* || "$*" == *F26* ]]; then build_release "${releases[-1]}"; fi
 if [[ "$*" != *-only* || "$*" == *F27* ]]; then build_release 72a1f5d; fi
-if [[ "$*" != *-only* || "$*" == *F28* ]]; then build_release 56d3547; fi
-"$bin/compare" -dir "$bin" "$@"
+if [[ "$*" != *-only* || "$*" == *F28* ]]; then
+	go test -c $flags -o "$bin/tokenring.test" ./node
+	for commit in "${releases[@]}"; do
+		build_release "$commit"
+		go -C "$sources/$commit" test -c $flags -o "$bin/tokenring-$commit.test" ./node
+	done
+fi
+"$bin/compare" -dir "$bin" -releases "${releases[*]}" "$@"
