@@ -6,6 +6,7 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/internal/alarms"
 	"github.com/tokenring/tokenring/node/internal/fallback"
+	"github.com/tokenring/tokenring/node/internal/latency"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/ownership"
 )
@@ -86,17 +87,23 @@ func (n *Node) recycle(b *batch) {
 // A group holds the checks of a batch that go to the same node. Each is represented by a take, which is the form in
 // which stores and other nodes receive an operation. takes, outs, routes and positions are parallel slices.
 type group struct {
-	to              uint64 // incarnation of the node to call; 0 if the partitions have no owner
-	takes           []bucket.Take
-	outs            []bucket.Outcome  // the outcome of each take
-	routes          []ownership.Route // where each take was last sent
-	positions       []int             // the index of each take's check in the batch
-	decidedBy       map[int]string    // for each retried take, by index: the id of the node that got the last retry
-	mayOwe          bool              // with Redis as the store: any take that times out may be resent later, so all need ids for deduplication
-	timeout         time.Duration     // the part of the batch's timeout that the owner gets
-	begin           time.Time         // when the first attempt started
-	routesChanged   <-chan struct{}   // is closed when ownership changes after begin
-	resentAfterLoss map[int]bool      // indexes of the takes that were sent again because their connection was lost
+	to        uint64 // incarnation of the node to call; 0 if the partitions have no owner
+	takes     []bucket.Take
+	outs      []bucket.Outcome  // the outcome of each take
+	routes    []ownership.Route // where each take was last sent
+	positions []int             // the index of each take's check in the batch
+	clock     latency.Clock
+	progress
+}
+
+// progress is what has happened to a group since its takes were added.
+type progress struct {
+	decidedBy       map[int]string  // for each retried take, by index: the id of the node that got the last retry
+	mayOwe          bool            // with Redis as the store: any take that times out may be resent later, so all need ids for deduplication
+	timeout         time.Duration   // the part of the batch's timeout that the owner gets
+	begin           time.Time       // when the first attempt started
+	routesChanged   <-chan struct{} // is closed when ownership changes after begin
+	resentAfterLoss map[int]bool    // indexes of the takes that were sent again because their connection was lost
 
 	// The remaining fields serve to query the replicas if the owner is late: see replica.go.
 	batch    *batch // the call that the checks belong to; nil if the group was built for retries or other internal requests
@@ -107,7 +114,9 @@ type group struct {
 }
 
 func (g *group) reset(to uint64) {
-	*g = group{to: to, takes: g.takes[:0], outs: g.outs[:0], routes: g.routes[:0], positions: g.positions[:0]}
+	g.to = to
+	g.takes, g.outs, g.routes, g.positions = g.takes[:0], g.outs[:0], g.routes[:0], g.positions[:0]
+	g.progress = progress{}
 }
 
 func (g *group) add(r ownership.Route, index int, t *bucket.Take) {

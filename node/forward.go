@@ -32,7 +32,7 @@ const noEligibleNode = math.MaxUint64
 
 // sendFirstAttempt sends a group of checks to their owner for the first time. The timeout starts here.
 func (n *Node) sendFirstAttempt(ctx context.Context, b *batch, g *group) {
-	g.begin = time.Now()
+	g.begin = g.clock.Now()
 	g.routesChanged = n.owners.Changed() // fetched before sending, so that no change during the request is missed
 	if n.config.Holders == nil {
 		g.mayOwe = slices.ContainsFunc(g.positions, func(at int) bool {

@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 
+	"github.com/tokenring/tokenring/node/internal/latency"
 	"github.com/tokenring/tokenring/node/limits"
 )
 
@@ -15,7 +16,7 @@ import (
 type metrics struct {
 	checks         *prometheus.CounterVec
 	shadowed       *prometheus.CounterVec
-	durations      [paths]prometheus.Observer
+	durations      [paths]*latency.Histogram
 	missingHeaders *prometheus.CounterVec
 	unknownPlans   *prometheus.CounterVec
 	degraded       *prometheus.CounterVec
@@ -49,12 +50,6 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		r.MustRegister(c)
 		return c
 	}
-	durations := prometheus.NewHistogramVec(prometheus.HistogramOpts{
-		Name:    "tokenring_check_duration_seconds",
-		Help:    "Decision latency, by path (local, forwarded, redis).",
-		Buckets: DurationBounds,
-	}, []string{"path"})
-	r.MustRegister(durations)
 	m := &metrics{
 		registry: r,
 		checks: counter("tokenring_checks_total",
@@ -73,9 +68,11 @@ func newMetrics(r prometheus.Registerer) *metrics {
 	verdicts := counter("tokenring_replica_verdicts_total",
 		"Checks that a replica judged because the owner was late, by result (denied, or passed to the failure policy).", "result")
 	m.verdicts.denied, m.verdicts.passed = verdicts.WithLabelValues("denied"), verdicts.WithLabelValues("passed")
+	durations := prometheus.NewDesc("tokenring_check_duration_seconds", "Decision latency, by path (local, forwarded, redis).", []string{"path"}, nil)
 	for i, label := range []string{"local", "forwarded", "redis"} {
-		m.durations[i] = durations.WithLabelValues(label)
+		m.durations[i] = latency.NewHistogram(durations, DurationBounds, label)
 	}
+	r.MustRegister(latency.Histograms(m.durations[:]))
 	return m
 }
 
@@ -229,7 +226,7 @@ func (c *checkCounts) countShadowDenial(key string) {
 	c.shadowTop.add(key)
 }
 
-func (m *metrics) observeDuration(p path, d time.Duration) { m.durations[p].Observe(d.Seconds()) }
+func (m *metrics) observeDuration(p path, d time.Duration) { m.durations[p].Observe(d) }
 
 func (m *metrics) countDegraded(r *limits.Rule) {
 	m.degraded.WithLabelValues(r.Name, r.OnFailure.String()).Inc()
