@@ -92,4 +92,6 @@ func (d *Recent) CountAllowed(t *bucket.Take) {
 
 // IsCounting reports whether any key may have a count. That begins with a failure, and lasts while such a key keeps being
 // denied. It takes no lock.
-func (d *Recent) IsCounting(at time.Time) bool { return !d.metersEnd.hasPassed(at.Sub(d.start)) }
+func (d *Recent) IsCounting(at time.Time) bool {
+	return d.metersEnd.isSet() && !d.metersEnd.hasPassed(at.Sub(d.start))
+}

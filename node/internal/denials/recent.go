@@ -27,6 +27,8 @@ type Recent struct {
 // A deadline is a time since Recent.start that only moves forward.
 type deadline struct{ at atomic.Int64 }
 
+func (d *deadline) isSet() bool { return d.at.Load() != 0 }
+
 func (d *deadline) hasPassed(now time.Duration) bool { return int64(now) >= d.at.Load() }
 
 // postpone moves the deadline to this time or later.
@@ -137,11 +139,11 @@ func (d *Recent) Add(t *bucket.Take, o *bucket.Outcome, sent time.Time, took tim
 	s, hash := d.set(t)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	op, e := t.Op(), s.find(hash)
-	r := readingOf(t, o, now-took, now)
-	r.owner = owner
+	e := s.find(hash)
+	r := reading{sentAt: now - took, receivedAt: now, owner: owner}
+	r.setUsage(t, o)
 	if o.Allowed && e.isMetered(t.Limit, now) {
-		e.followOwner(t, r)
+		e.followOwner(t, &r)
 	}
 	if o.Allowed && e != nil && e.isDisprovedBy(t, o) {
 		e.end()
@@ -149,32 +151,36 @@ func (d *Recent) Add(t *bucket.Take, o *bucket.Outcome, sent time.Time, took tim
 	if o.Allowed || !t.Asks() {
 		return
 	}
-	next := denial{hash: hash, burst: t.Limit.Burst(), cost: t.Wanted(), retry: math.MaxInt64}
-	if o.RetryAfter != bucket.Never {
-		next.retry = now + min(o.RetryAfter, math.MaxInt64-now)
+	burst, cost, retry := extentOf(t, o, now)
+	if e == nil {
+		e = s.oldest()
+		*e = denial{hash: hash}
 	}
-	switch {
-	case o.LockedFor > 0:
-		next.burst = anyBurst
-		next.cost = 0
-		next.retry = now + o.LockedFor
-	case op == bucket.OpCharge:
-		next.cost = 0
-	case kinds.RowOf(t.Limit).Leases: // slots are released at any time, through any node
-		next.retry = min(next.retry, now+TTL)
-	}
-	if !e.covers(t.Limit, next.cost-1, now) { // otherwise the denial of a smaller cost says more
-		if e == nil {
-			e = s.oldest()
-		} else {
-			next.meter = e.meter
-		}
-		*e = next
+	if !e.covers(t.Limit, cost-1, now) { // otherwise the denial of a smaller cost says more
+		e.burst, e.cost, e.retry = burst, cost, retry
+		e.confirmed = 0
 	}
 	d.extend(e, now)
 	if !t.Advisory { // a replica refills from the arrival of a change, so it can overstate the usage
-		e.remember(t.Limit, r)
+		e.remember(t.Limit, &r)
 	}
+}
+
+// extentOf returns up to which burst, from which cost and until when the denial of a take holds.
+func extentOf(t *bucket.Take, o *bucket.Outcome, now time.Duration) (burst, cost int64, retry time.Duration) {
+	cost, retry = t.Wanted(), math.MaxInt64
+	if o.RetryAfter != bucket.Never {
+		retry = now + min(o.RetryAfter, math.MaxInt64-now)
+	}
+	switch {
+	case o.LockedFor > 0:
+		return anyBurst, 0, now + o.LockedFor
+	case t.Op() == bucket.OpCharge:
+		cost = 0
+	case kinds.RowOf(t.Limit).Leases: // slots are released at any time, through any node
+		retry = min(retry, now+TTL)
+	}
+	return t.Limit.Burst(), cost, retry
 }
 
 // confirmedFor is how long the denial of a replica spares it further questions. Changes reach a replica about that often.
@@ -194,7 +200,9 @@ func (d *Recent) AddFromReplica(t *bucket.Take, o *bucket.Outcome, at time.Time)
 		e.confirmed = at.Sub(d.start)
 	default:
 		if now := time.Since(d.start); e.isMetered(t.Limit, now) {
-			e.followReplica(t.Limit, readingOf(t, o, at.Sub(d.start), now))
+			r := reading{sentAt: at.Sub(d.start), receivedAt: now}
+			r.setUsage(t, o)
+			e.followReplica(t.Limit, &r)
 		}
 		if e.confirmed != 0 && e.isDisprovedBy(t, o) {
 			e.end()

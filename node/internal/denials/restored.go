@@ -22,20 +22,21 @@ type reading struct {
 	isReplicated       bool          // the owner has worked for TTL since, so its replica does not just lag
 }
 
-func readingOf(t *bucket.Take, o *bucket.Outcome, sentAt, receivedAt time.Duration) reading {
-	r := reading{usage: float64(o.Burst - o.Remaining), sentAt: sentAt, receivedAt: receivedAt, fullAt: sentAt + o.ResetAfter}
-	tookAtOnce := t.Op() == bucket.OpTake && o.Allowed && !o.Withheld && o.Wait == 0
+// setUsage completes a reading, which has its times, with the outcome of a take.
+func (r *reading) setUsage(t *bucket.Take, o *bucket.Outcome) {
+	r.usage = float64(o.Burst - o.Remaining)
+	r.fullAt = r.sentAt + o.ResetAfter
+	tookAtOnce := o.Allowed && t.Op() == bucket.OpTake && !o.Withheld && o.Wait == 0
 	if tookAtOnce {
 		r.taken = float64(t.Cost)
 	}
-	return r
 }
 
 // follows reports whether the bucket has given this reading after another. Concurrent checks return in any order.
-func (r reading) follows(earlier reading) bool { return r.sentAt >= earlier.receivedAt }
+func (r *reading) follows(earlier *reading) bool { return r.sentAt >= earlier.receivedAt }
 
 // leastUsageAt returns how much of the usage must be left at a later time, unless tokens were refunded.
-func (r reading) leastUsageAt(l bucket.Limit, now time.Duration) float64 {
+func (r *reading) leastUsageAt(l bucket.Limit, now time.Duration) float64 {
 	switch {
 	case now >= r.fullAt:
 		return 0
@@ -48,7 +49,7 @@ func (r reading) leastUsageAt(l bucket.Limit, now time.Duration) float64 {
 }
 
 // refundedSince returns how many tokens must have been refunded since an earlier reading. It is not above 0 if none were.
-func (r reading) refundedSince(earlier reading, l bucket.Limit) float64 {
+func (r *reading) refundedSince(earlier *reading, l bucket.Limit) float64 {
 	if !r.follows(earlier) {
 		return 0
 	}
@@ -62,8 +63,8 @@ func (m *meter) isFlooded() bool { return m.denials >= FloodAfter }
 func (m *meter) forget() { m.used, m.denials = 0, 0 }
 
 // remember keeps the owner's reading for the comparison with later ones.
-func (m *meter) remember(l bucket.Limit, r reading) {
-	if !r.follows(m.last) {
+func (m *meter) remember(l bucket.Limit, r *reading) {
+	if !r.follows(&m.last) {
 		return
 	}
 	addsHits := l.IsWindow() && r.taken > 0 && m.last.taken > 0 && r.receivedAt < m.last.fullAt
@@ -71,23 +72,23 @@ func (m *meter) remember(l bucket.Limit, r reading) {
 		r.taken = min(r.taken+m.last.taken, r.usage)
 		r.fullAt = m.last.fullAt
 	}
-	m.last = r
+	m.last = *r
 }
 
 // followOwner learns from an operation that the owner has allowed.
-func (m *meter) followOwner(t *bucket.Take, r reading) {
+func (m *meter) followOwner(t *bucket.Take, r *reading) {
 	if r.owner != m.last.owner {
 		m.last = reading{} // a failover can lose the last takes
 	}
-	if t.Op().Restores() || r.refundedSince(m.last, t.Limit) > 0 {
+	if t.Op().Restores() || r.refundedSince(&m.last, t.Limit) > 0 {
 		m.forget()
 	}
 	m.remember(t.Limit, r)
 }
 
 // followReplica learns from a dry run that the replica has allowed.
-func (m *meter) followReplica(l bucket.Limit, r reading) {
-	if m.last.isReplicated && r.refundedSince(m.last, l) > margin(l) {
+func (m *meter) followReplica(l bucket.Limit, r *reading) {
+	if m.last.isReplicated && r.refundedSince(&m.last, l) > margin(l) {
 		m.forget()
 		m.last = reading{}
 	}
