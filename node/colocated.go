@@ -29,10 +29,12 @@ import (
 const maxLinked = 16
 
 // ColocateWith returns the limit whose owner for a key also owns the key's bucket of the given limit, or "".
-func (n *Node) ColocateWith(limit string) string { return n.limits.Load().colocations[limit] }
+func (n *Node) ColocateWith(limit string) string { return n.limits.Load().named(limit).colocateWith }
 
 // placementOf returns the name that, together with a key, gives the partition of a limit's bucket.
-func (l *countedLimits) placementOf(name string) string { return cmp.Or(l.colocations[name], name) }
+func (l *countedLimits) placementOf(name string) string {
+	return cmp.Or(l.named(name).colocateWith, name)
+}
 
 // siteOf returns the placement name and the key of a check's bucket. Checks with the same site have the same partition.
 // It is zero for inline and undefined limits.
@@ -99,7 +101,7 @@ func multiChecksIn(checks []Check) iter.Seq2[int, int] {
 // decideWithMultiLimit decides a call that has at least one multi-limit check: in one step where that is possible, and
 // otherwise in stages.
 func (n *Node) decideWithMultiLimit(ctx context.Context, of call, checks []Check, answers []Answer) {
-	if len(of.limits.colocations) == 0 || n.oneStepObstacle() != "" {
+	if !of.limits.anyColocated || n.oneStepObstacle() != "" {
 		n.decideMultiCall(ctx, of, false, checks, answers)
 		return
 	}

@@ -455,7 +455,7 @@ func TestWithheldPartsCauseNoEvents(t *testing.T) {
 		if got := testutil.ToFloat64(n.metrics.checks.WithLabelValues("rate", "denied")); got != 1 {
 			t.Errorf("rate has counted %v denials", got)
 		}
-		if got := n.limits.Load().counts["login"].secondary.deniedByOther.Load(); got != 1 {
+		if got := n.limits.Load().named("login").counts.secondary.deniedByOther.Load(); got != 1 {
 			t.Errorf("login has counted %v denials by others", got)
 		}
 		c.check(jointly("k", 3, "notified", "login")...)

@@ -106,7 +106,7 @@ func (n *Node) resolveAndRoute(b *batch, i int) {
 func (n *Node) resolve(b *batch, i int, t *bucket.Take) *limits.Rule {
 	c, a := &b.checks[i], &b.answers[i]
 
-	rule, name, key := n.resolveLimit(b, c)
+	limit, rule, name, key := n.resolveLimit(b, c)
 	if rule == nil {
 		*a = Answer{Limit: UnknownLimit, Key: c.Key, Node: n.config.ID, Err: &UnknownLimitError{Name: c.Limit}}
 		return nil
@@ -116,11 +116,9 @@ func (n *Node) resolve(b *batch, i int, t *bucket.Take) *limits.Rule {
 		rule, choice = b.choosePlan(rule, c)
 	}
 	b.setRule(i, rule)
-	n.initAnswer(a, c, rule, key, choice)
-	maxPause := b.limits.maxPauses[name]
-	placement := b.limits.placementOf(name)
-	a.CanPause = maxPause > 0 && bucket.OpPause.Fits(rule.Limit) && n.pauseObstacle() == nil
-	a.Colocated = placement != name
+	n.initAnswer(a, c, rule, key, choice, limit.traitsFor(&rule.Limit))
+	a.CanPause = limit.maxPause > 0 && bucket.OpPause.Fits(rule.Limit) && n.pauseObstacle() == nil
+	a.Colocated = limit.colocateWith != ""
 	a.Err = n.validateOptions(c, rule, a)
 	if a.Err != nil {
 		return nil
@@ -147,9 +145,13 @@ func (n *Node) resolve(b *batch, i int, t *bucket.Take) *limits.Rule {
 		return nil
 	}
 
+	placement := name
+	if a.Colocated {
+		placement = limit.colocateWith
+	}
 	t.Name, t.Key = name, key
 	t.Partition, t.Colocated = ring.Partition(placement, key), a.Colocated
-	t.Pause = min(c.Pause, maxPause)
+	t.Pause = min(c.Pause, limit.maxPause)
 	n.fillTake(t, c, rule, choice, isHidden)
 	if c.Cost == bucket.Unlock {
 		t.Cost = unlockCost(rule.Limit, n.pauseObstacle() == nil) // not a.CanPause: a pause outlasts the removal of max_pause
@@ -161,23 +163,24 @@ func (n *Node) resolve(b *batch, i int, t *bucket.Take) *limits.Rule {
 	return rule
 }
 
-// resolveLimit returns the rule for a check's limit and key, or nil if the limit is not defined. It also returns the
+// resolveLimit returns a check's limit, and the rule for its key, which is nil if the limit is not defined. It also returns the
 // name and the key that identify the bucket.
-func (n *Node) resolveLimit(b *batch, c *Check) (rule *limits.Rule, name, key string) {
+func (n *Node) resolveLimit(b *batch, c *Check) (limit *preparedLimit, rule *limits.Rule, name, key string) {
 	if c.Inline {
 		rule, name = n.resolveInlineLimit(b, c)
-		return rule, name, c.Key
+		return b.limits.named(name), rule, name, c.Key
 	}
 	name = limitName(c)
-	rule = b.limits.Resolve(name, c.Key)
-	if rule == nil {
-		return nil, name, c.Key
+	limit = b.limits.named(name)
+	if limit.ruleOf == nil {
+		return limit, nil, name, c.Key
 	}
+	rule = limit.ruleOf(c.Key)
 	key = c.bucketKey(rule)
 	if key != c.Key { // overrides are stored under the bucket's key, such as the digest of a secret key
-		rule = b.limits.Resolve(name, key)
+		rule = limit.ruleOf(key)
 	}
-	return rule, name, key
+	return limit, rule, name, key
 }
 
 // resolveInlineLimit builds the rule of a check that carries its own limit, and returns it with the name of its bucket.
@@ -188,7 +191,7 @@ func (n *Node) resolveInlineLimit(b *batch, c *Check) (rule *limits.Rule, name s
 		return rule, inlineName(c.Rule)
 	}
 	rule.Shadow = c.Shadow
-	if b.limits.counts[c.Limit] != nil {
+	if b.limits.named(c.Limit).counts != nil {
 		rule.Name = c.Limit
 	}
 	return rule, c.Bucket
@@ -210,22 +213,13 @@ func (b *batch) setRule(i int, rule *limits.Rule) {
 }
 
 // initAnswer resets an answer to the fields that are known before the check is decided.
-func (n *Node) initAnswer(a *Answer, c *Check, rule *limits.Rule, key string, choice limits.Choice) {
-	*a = Answer{
-		Limit:       rule.Name,
-		Key:         key,
-		Plan:        choice.Plan,
-		Node:        n.config.ID,
-		FillTime:    rule.Limit.FillTime(),
-		Kind:        kindOf(rule.Limit),
-		Unlimited:   rule.Unlimited,
-		Shadow:      rule.Shadow,
-		HasLockout:  rule.Limit.Options().Lockout > 0,
-		unenforced:  c.Unenforced,
-		settles:     c.Settles(),
-		metered:     rule.Metered,
-		unknownPlan: choice.Unknown,
-	}
+func (n *Node) initAnswer(a *Answer, c *Check, rule *limits.Rule, key string, choice limits.Choice, of traits) {
+	*a = Answer{} // a literal with the fields would be built on the stack and copied
+	a.Limit, a.Key, a.Node = rule.Name, key, n.config.ID
+	a.Plan, a.unknownPlan = choice.Plan, choice.Unknown
+	a.Kind, a.FillTime, a.HasLockout = of.kind, of.fillTime, of.hasLockout
+	a.Unlimited, a.Shadow, a.metered = rule.Unlimited, rule.Shadow, rule.Metered
+	a.unenforced, a.settles = c.Unenforced, c.Settles()
 }
 
 // validateOptions returns an error if a check names a billing day, offers to wait or pauses its key, and its limit does
@@ -637,7 +631,7 @@ func (n *Node) observe(set *countedLimits, checks []Check, answers []Answer) (no
 	for i := range answers {
 		a := &answers[i]
 		if i == 0 || a.Limit != answers[i-1].Limit {
-			counts = set.counts[a.Limit]
+			counts = set.named(a.Limit).counts
 		}
 		if a.Err == nil && checks[i].Cost > 0 {
 			counts.busiest.sample(a.Key, random+uint32(i))

@@ -83,32 +83,25 @@ func (m *metrics) withCounts(before *countedLimits, set *limits.Set, extraNames 
 		before = &countedLimits{undefined: &topKeyTracker{}}
 	}
 	next := &countedLimits{
-		Set:          set,
-		extraNames:   extraNames,
-		counts:       map[string]*checkCounts{},
-		hidden:       map[string]*limits.Rule{},
-		colocations:  map[string]string{},
-		maxPauses:    map[string]time.Duration{},
-		undefined:    before.undefined,
-		unknownPlans: m.unknownPlans,
+		Set:            set,
+		extraNames:     extraNames,
+		preparedLimits: preparedLimits{byName: map[string]*preparedLimit{}},
+		hidden:         map[string]*limits.Rule{},
+		undefined:      before.undefined,
+		unknownPlans:   m.unknownPlans,
 	}
 	keep := func(name string) {
-		next.counts[name] = before.counts[name]
-		if next.counts[name] == nil {
-			next.counts[name] = m.countsOf(name)
+		counts := before.named(name).counts
+		if counts == nil {
+			counts = m.countsOf(name)
 		}
+		next.prepare(set, name, counts)
 	}
 	for name := range set.Names() {
 		keep(name)
 		rule := set.Resolve(name, "")
 		if rule.Limit.Burst() == 0 {
 			next.hidden[name] = before.hiddenRuleIn(set, name)
-		}
-		if with := set.ColocateWith(name); with != "" {
-			next.colocations[name] = with
-		}
-		if longest := set.MaxPause(name); longest > 0 {
-			next.maxPauses[name] = longest
 		}
 		if rule.Identify != "" {
 			m.missingHeaders.WithLabelValues(name)
@@ -118,8 +111,8 @@ func (m *metrics) withCounts(before *countedLimits, set *limits.Set, extraNames 
 		}
 		if rule.Secret && before.Set != nil {
 			if old := before.Resolve(name, ""); old != nil && !old.Secret {
-				next.counts[name] = m.countsOf(name) // the limit has begun to hash its keys, so forget the top keys recorded in plain text
-				next.counts[name].secondary = before.counts[name].secondary
+				next.named(name).counts = m.countsOf(name) // the limit has begun to hash its keys, so forget the top keys recorded in plain text
+				next.named(name).counts.secondary = before.named(name).counts.secondary
 			}
 		}
 	}
@@ -128,8 +121,8 @@ func (m *metrics) withCounts(before *countedLimits, set *limits.Set, extraNames 
 	}
 	keep(InlineLimit)
 	keep(UnknownLimit)
-	for name := range before.counts {
-		if next.counts[name] == nil {
+	for name := range before.byName {
+		if next.named(name).counts == nil {
 			m.deleteSeries(name)
 		}
 	}
@@ -186,7 +179,7 @@ func (l *countedLimits) count(answers []Answer) {
 // countLeading counts the leading answers that have the same limit, and returns their number. Counting them together
 // saves atomic operations and locks.
 func (l *countedLimits) countLeading(answers []Answer) (n int) {
-	of := l.counts[answers[0].Limit]
+	of := l.named(answers[0].Limit).counts
 	allowed := 0
 	denied := 0
 	for ; n < len(answers) && answers[n].Limit == answers[0].Limit; n++ {
@@ -262,7 +255,7 @@ type secondaryCounts struct{ allowed, denied, deniedByOther, failed atomic.Uint6
 // countSecondary counts the answer of one limit in a multi-limit check whose combined answer came from another limit.
 // allowed is the verdict of the whole check, and undone says that the check was rejected, so that no tokens stay taken.
 func (l *countedLimits) countSecondary(a *Answer, allowed, undone bool) {
-	of := l.counts[a.Limit]
+	of := l.named(a.Limit).counts
 	l.countUnknownPlan(a)
 	switch {
 	case a.Err != nil:
@@ -293,7 +286,8 @@ var limitChecksDesc = prometheus.NewDesc("tokenring_limit_checks_total",
 func (limitChecksCollector) Describe(to chan<- *prometheus.Desc) { to <- limitChecksDesc }
 
 func (c limitChecksCollector) Collect(to chan<- prometheus.Metric) {
-	for name, of := range c.limits.Load().counts {
+	for name, limit := range c.limits.Load().byName {
+		of := limit.counts
 		send := func(result string, count float64) {
 			to <- prometheus.MustNewConstMetric(limitChecksDesc, prometheus.CounterValue, count, name, result)
 		}

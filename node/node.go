@@ -12,8 +12,8 @@
 // the parameters of its limit.
 //
 // Since checks are grouped by owner, a call costs one request for each other node, and checks of one bucket stay in
-// their order. Finding the owner takes one atomic read. A check that this node decides allocates nothing and takes 0.4
-// µs: a quarter of that is spent in the bucket, and a quarter in reading the clock.
+// their order. Finding the owner takes one atomic read. A check that this node decides allocates nothing, and
+// spends a tenth of its time in the store.
 //
 // Partitions move between nodes, so a node may receive a check for a partition that it does not own. It then applies
 // nothing, and responds with the epoch (the number of the ownership term) of the owner that it knows. The sender follows
@@ -30,6 +30,7 @@
 //	node.go            Config, Node, and the interfaces for its routes and observer
 //	check.go           Check, Answer and the errors of invalid checks
 //	decide.go          the four steps above, in the order of their calls
+//	prepared.go        what is decided once for each limit, instead of for each check
 //	batch.go           the pooled state of one call, and its groups
 //	forward.go         sending a group to its owner, and retries
 //	store.go           the Store interface, and its adapter for buckets in memory
@@ -239,7 +240,7 @@ func (n *Node) SetOthers(names []string) {
 }
 
 // Counts reports whether the metrics have counters for this limit name.
-func (n *Node) Counts(limit string) bool { return n.limits.Load().counts[limit] != nil }
+func (n *Node) Counts(limit string) bool { return n.limits.Load().named(limit).counts != nil }
 
 // SetProtocol sets the highest version of the peer protocol that all members speak. Checks whose rules need a higher
 // version go to their failure policies, because an older node would misread those rules.
@@ -276,15 +277,11 @@ func (n *Node) CountMissingHeader(limit string) {
 // countedLimits is an immutable snapshot of all limits, with the metric counters of each.
 type countedLimits struct {
 	*limits.Set
-	extraNames []string                // the names passed to SetOthers
-	counts     map[string]*checkCounts // by limit name
+	preparedLimits
+	extraNames []string // the names passed to SetOthers
 	// hidden has, for each limit that was changed to deny or allow everything, its last rule that used buckets. Those
 	// buckets still exist, and refunds and charges for earlier requests must reach them: see useHiddenRule.
 	hidden map[string]*limits.Rule
-	// colocations and maxPauses have the fields colocate_with and max_pause by limit name. They are usually empty, which
-	// makes a lookup cheap.
-	colocations map[string]string
-	maxPauses   map[string]time.Duration
 
 	undefined    *topKeyTracker // the undefined limit names that checks use most; shared by all snapshots
 	unknownPlans *prometheus.CounterVec

@@ -169,9 +169,9 @@ func (n *Node) TopChecked(limit string) []DeniedKey {
 
 func (n *Node) topOf(limit string, top func(*checkCounts) *topKeyTracker) []DeniedKey {
 	all := []DeniedKey{}
-	for name, counts := range n.limits.Load().counts {
+	for name, p := range n.limits.Load().byName {
 		if limit == "" || name == limit {
-			all = top(counts).list(name, all)
+			all = top(p.counts).list(name, all)
 		}
 	}
 	return MostDenied(all, maxTopKeys)
@@ -200,10 +200,10 @@ func (l *countedLimits) countUndefined(err error) {
 // rotateTopKeys starts a new counting window in all trackers, which drops their oldest counts.
 func (n *Node) rotateTopKeys() {
 	set := n.limits.Load()
-	for _, counts := range set.counts {
-		counts.top.rotate()
-		counts.shadowTop.rotate()
-		counts.busiest.rotate()
+	for _, p := range set.byName {
+		p.counts.top.rotate()
+		p.counts.shadowTop.rotate()
+		p.counts.busiest.rotate()
 	}
 	set.undefined.rotate()
 }

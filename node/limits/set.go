@@ -229,6 +229,18 @@ func (s *Set) Resolve(name, key string) *Rule {
 	if l == nil || l.rule == nil {
 		return nil
 	}
+	return l.resolve(key)
+}
+
+// Resolver returns [Set.Resolve] for the keys of one limit, or nil if there is no such limit.
+func (s *Set) Resolver(name string) func(key string) *Rule {
+	if l := s.limits[name]; l != nil && l.rule != nil {
+		return l.resolve
+	}
+	return nil
+}
+
+func (l *limit) resolve(key string) *Rule {
 	if l.layers != nil {
 		return l.withLayers(l.currentRule(key), key)
 	}
