@@ -2,20 +2,19 @@ package node
 
 import (
 	"context"
-	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/internal/clocks"
 	"github.com/tokenring/tokenring/node/internal/debts"
 	"github.com/tokenring/tokenring/node/internal/fallback"
-	"github.com/tokenring/tokenring/node/ownership"
 	"github.com/tokenring/tokenring/node/protocol"
 )
 
 // A node may deny a check after it has sent the check's take to the owner of a quota and got no response. The owner may have
-// counted that take. Unless the take is queued for delivery anyway, the node cancels it (Take.Cancel). The cancellation has
+// counted that take. Unless the take is queued for delivery anyway, the node cancels it. The cancellation has
 // the same id and the same receiver, and is resent for as long as the take would be (see dedup.go):
 //
 //	The receiver                                    Result
@@ -91,7 +90,6 @@ func (n *Node) sendCancellations() (owesRefunds bool) {
 	if len(due) == 0 {
 		return false
 	}
-	groups := n.groupCancellations(due)
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	go func() {
@@ -102,43 +100,51 @@ func (n *Node) sendCancellations() (owesRefunds bool) {
 		}
 	}()
 	var calls sync.WaitGroup
-	for i := range groups {
-		calls.Go(func() { n.send(ctx, n.config.Budget, &groups[i]) })
+	var anyCounted atomic.Bool
+	for to, round := range n.groupCancellations(due) {
+		calls.Go(func() {
+			for i, o := range n.cancelAt(ctx, to, round) {
+				if o.Err != nil {
+					n.owed.AddCancellation(round[i])
+				} else if o.Allowed {
+					n.owed.Refund(round[i], o.Period)
+					anyCounted.Store(true)
+				}
+			}
+		})
 	}
 	calls.Wait()
-	for _, g := range groups {
-		for j, i := range g.positions {
-			if o := &g.outs[j]; o.Err != nil {
-				n.owed.AddCancellation(due[i])
-			} else if o.Allowed {
-				n.owed.Refund(due[i], o.Period)
-				owesRefunds = true
-			}
-		}
-	}
-	return owesRefunds
+	return anyCounted.Load()
 }
 
-// groupCancellations groups the cancellations of one round by their receivers. group.positions has their indexes in due.
-// It drops those that have expired, and puts the rest back into the queue.
-func (n *Node) groupCancellations(due []debts.Debt) []group {
-	var b batch
+// groupCancellations returns the cancellations of one round by the incarnations of their receivers. It drops those that
+// have expired, and puts the rest back into the queue.
+func (n *Node) groupCancellations(due []debts.Cancellation) map[uint64][]debts.Cancellation {
+	rounds := map[uint64][]debts.Cancellation{}
 	resendFor := map[uint64]time.Duration{}
-	for i := range due {
-		d := &due[i]
-		isFull := func(g group) bool { return g.to == d.ID.To && len(g.takes) == cancellationsPerRound }
-		switch {
-		case !n.shouldResend(d, resendFor):
-		case slices.ContainsFunc(b.groups, isFull):
-			n.owed.AddCancellation(*d)
+	for _, c := range due {
+		switch to := c.Of.ID.To; {
+		case !n.shouldResend(&c.Of, resendFor):
+		case len(rounds[to]) == cancellationsPerRound:
+			n.owed.AddCancellation(c)
 		default:
-			t := peekOf(d.Take)
-			t.ID, t.Repeat, t.Cancel = d.ID, true, true
-			t.Age = time.Since(d.OwedAt)
-			b.add(ownership.Route{To: d.ID.To}, i, &t)
+			rounds[to] = append(rounds[to], c)
 		}
 	}
-	return b.groups
+	return rounds
+}
+
+// cancelAt sends cancellations to their receiver. Peers carries only takes, so each travels as a peek with Take.Cancel.
+func (n *Node) cancelAt(ctx context.Context, to uint64, all []debts.Cancellation) []bucket.Outcome {
+	g := group{to: to, outs: make([]bucket.Outcome, len(all))}
+	for _, c := range all {
+		t := peekOf(c.Of.Take)
+		t.ID, t.Repeat, t.Cancel = c.Of.ID, true, true
+		t.Age = time.Since(c.Of.OwedAt)
+		g.takes = append(g.takes, t)
+	}
+	n.send(ctx, n.config.Budget, &g)
+	return g.outs
 }
 
 // serveCancellations answers from this node's receipts whether cancelled takes have counted, even if their partitions

@@ -224,9 +224,10 @@ func TestCancellationRefundsNothingElse(t *testing.T) {
 		"the owner has forgotten the id": func(c *cancelling) {
 			c.use(2, "closed")
 			deny(c)
-			d := c.self.owed.WithdrawCancellations()[0]
-			c.self.owed.AddCancellation(d)
-			c.owner.receipts.Cancel(bucket.OpID{Stream: d.ID.Stream, Seq: d.ID.Seq + dedup.Remembered})
+			queued := c.self.owed.WithdrawCancellations()[0]
+			c.self.owed.AddCancellation(queued)
+			id := queued.Of.ID
+			c.owner.receipts.Cancel(bucket.OpID{Stream: id.Stream, Seq: id.Seq + dedup.Remembered})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -27,24 +27,43 @@ func (n *Node) Take(ctx context.Context, takes []bucket.Take, outs []bucket.Outc
 		}
 	}
 	for len(takes) > 0 {
-		done := sameHandlerPrefix(takes)
-		switch {
-		case takes[0].Cancel:
+		done := sameKindPrefix(takes)
+		switch requestKindOf(&takes[0]) {
+		case cancellationRequest:
 			n.serveCancellations(takes[:done], outs[:done])
-		case takes[0].Advisory:
+		case replicaDryRunRequest:
 			n.serveDryRuns(ctx, takes[:done], outs[:done])
-		default:
+		case operationRequest:
 			done = n.takeDeduplicated(ctx, takes[:done], outs[:done])
 		}
 		takes, outs = takes[done:], outs[done:]
 	}
 }
 
-// sameHandlerPrefix returns how many leading takes have the same values of Advisory and Cancel. Dry runs that read this
-// node's replica of a bucket, and cancellations, are handled separately from normal operations.
-func sameHandlerPrefix(takes []bucket.Take) int {
+// A requestKind says what another node asks for. Peers carries each kind as a take with flags.
+type requestKind uint8
+
+const (
+	operationRequest     requestKind = iota // an operation on a bucket that this node owns
+	replicaDryRunRequest                    // the verdict of this node's replica of a bucket
+	cancellationRequest                     // whether an earlier operation has counted; it reaches no bucket
+)
+
+func requestKindOf(t *bucket.Take) requestKind {
+	switch {
+	case t.Cancel:
+		return cancellationRequest
+	case t.Advisory:
+		return replicaDryRunRequest
+	}
+	return operationRequest
+}
+
+// sameKindPrefix returns how many leading takes are of the same requestKind.
+func sameKindPrefix(takes []bucket.Take) int {
+	first := requestKindOf(&takes[0])
 	for i := range takes {
-		if takes[i].Advisory != takes[0].Advisory || takes[i].Cancel != takes[0].Cancel {
+		if requestKindOf(&takes[i]) != first {
 			return i
 		}
 	}

@@ -28,7 +28,7 @@ type Book struct {
 	most   amount // bound for each of the two
 
 	unbilled      unbilled
-	cancellations []Debt // see cancellations.go
+	cancellations []Cancellation
 }
 
 // NewBook returns a book for so many debts of tokens, and as many of leases. If bytes is 0, only entries are bounded.

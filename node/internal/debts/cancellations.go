@@ -7,28 +7,31 @@ import (
 	"github.com/tokenring/tokenring/node/internal/dedup"
 )
 
-// A cancellation is a take in doubt whose check was denied. It is not known to stand for any usage, so it has its own
-// bound, and Len, Dropped and Unbilled leave it out.
+// A Cancellation asks the receiver of a take in doubt, whose check was denied, whether it has counted. It is not known to
+// stand for any usage, so it has its own bound, and Len, Dropped and Unbilled leave it out.
+type Cancellation struct {
+	Of Debt // the take, dated when it was first sent
+}
 
 // MaxCancellations is how many cancellations a book keeps. It drops further ones.
 const MaxCancellations = 4096
 
 // Cancel remembers to cancel a take that was first sent at a time.
 func (b *Book) Cancel(t bucket.Take, sent time.Time) {
-	b.AddCancellation(Debt{Take: t, OwedAt: sent, Expires: sent.Add(dedup.DoubtFor)})
+	b.AddCancellation(Cancellation{Of: Debt{Take: t, OwedAt: sent, Expires: sent.Add(dedup.DoubtFor)}})
 }
 
 // AddCancellation puts back what WithdrawCancellations has returned.
-func (b *Book) AddCancellation(d Debt) {
+func (b *Book) AddCancellation(c Cancellation) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.cancellations) < MaxCancellations {
-		b.cancellations = append(b.cancellations, d)
+		b.cancellations = append(b.cancellations, c)
 	}
 }
 
 // WithdrawCancellations removes and returns all cancellations.
-func (b *Book) WithdrawCancellations() []Debt {
+func (b *Book) WithdrawCancellations() []Cancellation {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	all := b.cancellations
@@ -38,10 +41,10 @@ func (b *Book) WithdrawCancellations() []Debt {
 
 // Refund owes the refund of a cancelled take that has counted in a period. It is dated like the take, so that it has no
 // effect after a reset, and reaches the report of a billed period that has ended.
-func (b *Book) Refund(cancelled Debt, period bucket.PeriodID) {
-	t := cancelled.Take
+func (b *Book) Refund(c Cancellation, period bucket.PeriodID) {
+	t := c.Of.Take
 	t.Cost = -t.Cost
 	t.Period = period
 	t.ID, t.Repeat = bucket.OpID{}, false
-	b.oweSince(t, cancelled.OwedAt, false)
+	b.oweSince(t, c.Of.OwedAt, false)
 }
