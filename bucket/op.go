@@ -59,7 +59,10 @@ func Ops() (all []Op) {
 // OpOf returns the operation that these fields of a [Take] without a Pause encode. A lease takes precedence, so a
 // negative cost with a lease is never a refund.
 func OpOf(cost int64, charge bool, lease LeaseID) Op {
-	leased := lease != LeaseID{}
+	return opOf(cost, charge, lease != LeaseID{})
+}
+
+func opOf(cost int64, charge, leased bool) Op {
 	switch {
 	case leased && cost > 0:
 		return OpAcquire
@@ -86,7 +89,7 @@ func (t *Take) Op() Op {
 	if t.Pause > 0 {
 		return OpPause
 	}
-	return OpOf(t.Cost, t.Charge, t.Lease)
+	return opOf(t.Cost, t.Charge, t.Lease != LeaseID{})
 }
 
 func (op Op) String() string { return opRules[op].name }

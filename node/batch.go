@@ -1,6 +1,7 @@
 package node
 
 import (
+	"slices"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
@@ -36,7 +37,7 @@ func (n *Node) newBatch(l *countedLimits, timeout time.Duration, checks []Check,
 	b.purpose = fallback.Check
 	b.peekPhase = false
 	b.needsAdjusting = false
-	b.rules = append(b.rules[:0], make([]*limits.Rule, len(checks))...)
+	b.rules = slices.Grow(b.rules[:0], len(checks))[:len(checks)] // recycle has cleared them
 	b.groups = b.groups[:0]
 	return b
 }
@@ -79,7 +80,6 @@ func (n *Node) recycle(b *batch) {
 	b.scratchRules = b.scratchRules[:0]
 	for i := range b.groups {
 		clear(b.groups[i].takes)
-		clear(b.groups[i].outs)
 	}
 	n.batches.Put(b)
 }
@@ -120,7 +120,9 @@ func (g *group) reset(to uint64) {
 }
 
 func (g *group) add(r ownership.Route, index int, t *bucket.Take) {
-	g.takes = append(g.takes, *t)
+	last := len(g.takes)
+	g.takes = slices.Grow(g.takes, 1)[:last+1] // append would copy the take twice
+	g.takes[last] = *t
 	g.outs = append(g.outs, bucket.Outcome{})
 	g.routes = append(g.routes, r)
 	g.positions = append(g.positions, index)

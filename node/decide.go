@@ -481,8 +481,9 @@ func (n *Node) finishGroup(ctx context.Context, b *batch, g *group) {
 		case a.Kind.row().ReportsUsage && isBareReceipt(&g.outs[i]):
 			n.answerFromReceipt(b, g, i)
 		default:
-			g.writeAnswer(i, a, nodeID)
-			n.learnFromDecision(b, g, i, path, took)
+			op := g.takes[i].Op()
+			g.writeAnswer(i, op, a, nodeID)
+			n.learnFromDecision(b, g, i, op, path, took)
 		}
 	}
 	if len(undecided) > 0 {
@@ -495,9 +496,9 @@ func (n *Node) finishGroup(ctx context.Context, b *batch, g *group) {
 
 // writeAnswer copies the owner's decision on take i into its answer. nodeID is the node that got the group's first
 // attempt.
-func (g *group) writeAnswer(i int, a *Answer, nodeID string) {
+func (g *group) writeAnswer(i int, op bucket.Op, a *Answer, nodeID string) {
 	t, o := &g.takes[i], &g.outs[i]
-	if t.Op() == bucket.OpRefund { // a store denies a negative charge that leaves a debt
+	if op == bucket.OpRefund { // a store denies a negative charge that leaves a debt
 		o.Allowed, o.RetryAfter = true, 0
 	}
 	a.Decision = o.Decision
@@ -523,13 +524,13 @@ func (g *group) writeAnswer(i int, a *Answer, nodeID string) {
 // learnFromDecision passes the owner's decision on take i to the caches of denials, to the tracker of nearly empty
 // buckets and to the Observer. It also checks whether a quota has reached a threshold to report. took is how long the
 // decision took.
-func (n *Node) learnFromDecision(b *batch, g *group, i int, path path, took time.Duration) {
+func (n *Node) learnFromDecision(b *batch, g *group, i int, op bucket.Op, path path, took time.Duration) {
 	t, o := &g.takes[i], &g.outs[i]
 	at := g.positions[i]
 	a := &b.answers[at]
 	// This node's own denials are cached too, since the partition may move to another node. Checks that it has allowed
 	// itself skip the cache, unless there has just been a failure, to keep the most common case fast.
-	isFastPath := path == pathLocal && a.Allowed && !t.Op().Restores() && !n.recentDenials.IsCounting(g.begin)
+	isFastPath := path == pathLocal && a.Allowed && !op.Restores() && !n.recentDenials.IsCounting(g.begin)
 	if !isFastPath {
 		n.recentDenials.Add(t, o, g.begin, took, g.routes[i].To)
 	}
@@ -539,7 +540,7 @@ func (n *Node) learnFromDecision(b *batch, g *group, i int, path path, took time
 		a.notice = noticeOf(b.rules[at], a.Plan, t, o, g.begin)
 	}
 	if path == pathForwarded {
-		n.updateDenialCache(t, o, a.Node)
+		n.updateDenialCache(op, t, o, a.Node)
 	}
 	if g.resentAfterLoss != nil {
 		n.releaseIfStranded(b, g, i)
@@ -547,8 +548,8 @@ func (n *Node) learnFromDecision(b *batch, g *group, i int, path path, took time
 }
 
 // updateDenialCache records another node's decision in the cache that denyFromCache reads.
-func (n *Node) updateDenialCache(t *bucket.Take, o *bucket.Outcome, node string) {
-	switch op := t.Op(); {
+func (n *Node) updateDenialCache(op bucket.Op, t *bucket.Take, o *bucket.Outcome, node string) {
+	switch {
 	case op.Restores():
 		n.floods.Forget(t) // tokens came back, so drop any denial that an earlier check of the same call has just cached
 	case op.MayUseCache() && !o.Allowed:

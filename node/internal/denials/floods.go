@@ -47,7 +47,7 @@ type flood struct {
 func NewFloods() *Floods { return &Floods{seed: maphash.MakeSeed(), start: time.Now()} }
 
 func (f *Floods) slot(t *bucket.Take) *atomic.Pointer[flood] {
-	return &f.slots[maphash.Comparable(f.seed, bucketID{t.Name, t.Key})%uint64(len(f.slots))]
+	return &f.slots[hashOf(f.seed, t)%uint64(len(f.slots))]
 }
 
 // of returns the flood in a slot if it is one of the bucket of a take, under the same rule.

@@ -40,6 +40,11 @@ func (d *deadline) postpone(to time.Duration) {
 
 type bucketID struct{ name, key string }
 
+// hashOf returns the hash of the bucket of a take. The factor keeps the name and the key from being interchangeable.
+func hashOf(seed maphash.Seed, t *bucket.Take) uint64 {
+	return maphash.String(seed, t.Key) + 3*maphash.String(seed, t.Name)
+}
+
 type denialSet struct {
 	mu      sync.Mutex // guards entries
 	entries [8]denial
@@ -70,7 +75,7 @@ func NewRecent() *Recent {
 
 // set returns the set and the hash of a bucket. The rule's version is part of the hash, so an edit invalidates denials.
 func (d *Recent) set(t *bucket.Take) (*denialSet, uint64) {
-	h := maphash.Comparable(d.seed, bucketID{t.Name, t.Key}) + t.Version
+	h := hashOf(d.seed, t) + t.Version
 	return &d.sets[h%uint64(len(d.sets))], h
 }
 
