@@ -13,7 +13,7 @@
 //
 // Since checks are grouped by owner, a call costs one request for each other node, and checks of one bucket stay in
 // their order. Finding the owner takes one atomic read. A check that this node decides allocates nothing, and
-// spends a tenth of its time in the store.
+// spends less than a quarter of its time in the store.
 //
 // Partitions move between nodes, so a node may receive a check for a partition that it does not own. It then applies
 // nothing, and responds with the epoch (the number of the ownership term) of the owner that it knows. The sender follows
