@@ -2,8 +2,8 @@ package httpapi
 
 import (
 	"bytes"
+	"encoding/hex"
 	"math"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -50,8 +50,9 @@ type fields struct {
 	maxWaitMS int64
 	pauseMS   int64
 	seen      uint32  // a bit for each field that was given
-	unnamed   bool    // the field limit was given, but is empty
+	unnamed   bool    // the field limit was given, but is empty, which may be a mistake of the caller
 	inline    *inline // nil until the first inline limit, and then reused
+	lastLimit string  // of an earlier check: see setText
 }
 
 // inline has the values of an inline limit. It is separate, so that checks of named limits do not pay for clearing it.
@@ -67,7 +68,7 @@ func (f *fields) reset() {
 		f.inline.spec = limits.Spec{}
 		clear(f.inline.texts)
 	}
-	*f = fields{inline: f.inline}
+	*f = fields{inline: f.inline, lastLimit: f.lastLimit}
 }
 
 // once notes that a field was given, and reports whether it is the first time.
@@ -167,10 +168,9 @@ func (d *decoder) check(f *fields) (wrong, err error) {
 		case d.null():
 			f.leaveOut(bit)
 		case at.text != nil:
-			mistake, err = d.textField(name, at.text)
-			f.noteUnnamed(bit, *at.text)
+			mistake, err = d.textField(name, f, at.text)
 		case at.list != nil:
-			mistake, err = listField(d, name, "strings", at.list, func(to *string) (error, error) { return d.textField(name, to) })
+			mistake, err = listField(d, name, "strings", at.list, func(to *string) (error, error) { return d.textField(name, f, to) })
 		case at.numbers != nil:
 			mistake, err = listField(d, name, "whole numbers", at.numbers, func(to *int64) (error, error) { return d.numberField(name, to) })
 		case at.truth != nil:
@@ -206,20 +206,27 @@ func (f *fields) leaveOut(bit int) {
 	}
 }
 
-func (d *decoder) textField(name []byte, to *string) (wrong, err error) {
+func (d *decoder) textField(name []byte, f *fields, to *string) (wrong, err error) {
 	if d.peek() != '"' {
 		kind, err := d.skip(maxDepth)
 		return request.Invalid("%s: expected a string, not %s", name, kind), err
 	}
 	text, err := d.text()
-	*to = string(text)
+	f.setText(to, text)
 	return nil, err
 }
 
-// noteUnnamed notes if the field limit is an empty text. It counts as the default limit, but may be a mistake
-// of the program that asks, so it is logged.
-func (f *fields) noteUnnamed(bit int, value string) {
-	f.unnamed = f.unnamed || bit == limitBit && value == ""
+// setText copies a text to one of the fields. Consecutive checks mostly name the same limit, so they share its string.
+func (f *fields) setText(to *string, text []byte) {
+	if to != &f.Limit || len(text) > limits.MaxNameBytes {
+		*to = string(text)
+		return
+	}
+	if string(text) != f.lastLimit {
+		f.lastLimit = string(text)
+	}
+	f.Limit = f.lastLimit
+	f.unnamed = len(text) == 0
 }
 
 // listField reads a list. item reads one entry, and items names their type for an error message.
@@ -326,6 +333,28 @@ func (d *decoder) checks(f *fields, add func(wrong error)) error {
 	return d.end()
 }
 
+// unescape is url.QueryUnescape without the copies to and from a string. The result may share memory with raw.
+func unescape(raw []byte) (text []byte, err error) {
+	if !bytes.ContainsAny(raw, "%+") {
+		return raw, nil
+	}
+	text = make([]byte, 0, len(raw))
+	for i := 0; i < len(raw) && err == nil; i++ {
+		switch {
+		case raw[i] == '+':
+			text = append(text, ' ')
+		case raw[i] != '%':
+			text = append(text, raw[i])
+		case i+2 >= len(raw):
+			err = hex.ErrLength
+		default:
+			text, err = hex.AppendDecode(text, raw[i+1:i+3])
+			i += 2
+		}
+	}
+	return text, err
+}
+
 // query reads a check from the query string of a request into f.
 func (f *fields) query(raw []byte) error {
 	f.reset()
@@ -334,38 +363,37 @@ func (f *fields) query(raw []byte) error {
 			continue
 		}
 		rawName, rawValue, _ := bytes.Cut(param, []byte("="))
-		name, err := url.QueryUnescape(string(rawName))
+		name, err := unescape(rawName)
 		if err != nil {
 			return request.Invalid("the query has %s, which is not valid percent-encoding", request.Quote(string(rawName)))
 		}
-		bit, at := f.field([]byte(name))
+		bit, at := f.field(name)
 		if bit < 0 {
-			return request.Invalid("unknown parameter %s: %s", request.Quote(name), paramsAllowed)
+			return request.Invalid("unknown parameter %s: %s", request.Quote(string(name)), paramsAllowed)
 		}
 		if !f.once(bit) {
 			return request.Invalid("parameter %s is given twice", name)
 		}
-		value, err := url.QueryUnescape(string(rawValue))
+		value, err := unescape(rawValue)
 		switch {
 		case err != nil:
 			return request.Invalid("%s: %s is not valid percent-encoding", name, request.Quote(string(rawValue)))
 		case at.text != nil:
-			*at.text = value
-			f.noteUnnamed(bit, value)
+			f.setText(at.text, value)
 		case at.list == &f.Keys:
 			return request.Invalid("keys: expected them in the body of a POST, since a key may have any character")
 		case at.list != nil:
-			*at.list = strings.Split(value, ",")
+			*at.list = strings.Split(string(value), ",")
 		case at.numbers != nil:
-			if *at.numbers, err = parseNumbers([]byte(name), value); err != nil {
+			if *at.numbers, err = parseNumbers(name, string(value)); err != nil {
 				return err
 			}
 		case at.truth != nil:
-			if *at.truth, err = input.Bool(value); err != nil {
+			if *at.truth, err = input.Bool(string(value)); err != nil {
 				return request.Invalid("%s: %v", name, err)
 			}
 		default:
-			if err := parseNumber([]byte(name), value, at.number); err != nil {
+			if err := parseNumber(name, string(value), at.number); err != nil {
 				return err
 			}
 		}

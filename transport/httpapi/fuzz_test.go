@@ -16,13 +16,16 @@ import (
 func FuzzQuery(f *testing.F) {
 	for _, seed := range []string{
 		"", "limit=api&key=user%3A123&cost=1", "rate=10%2Fs&burst=20", "limits=api,login&key=%C3%A4+b", "limit=api&limit=api", "keys=a", "cost=+1", "key=%", "&&limit=", "%6bey=a",
-		"limits=a,b&costs=1,-2&plan=pro&anchor_day=17", "costs=1,,2",
+		"limits=a,b&costs=1,-2&plan=pro&anchor_day=17", "costs=1,,2", "key=%4", "key=%41", "key=%4g%41", "key=%2B+%25",
 	} {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {
+		text, err := unescape(raw)
+		if want, wantErr := url.QueryUnescape(string(raw)); (err == nil) != (wantErr == nil) || err == nil && string(text) != want {
+			t.Errorf("%q is unescaped to %q (%v), by net/url to %q (%v)", raw, text, err, want, wantErr)
+		}
 		var got fields
-		err := error(nil)
 		alloc.Within(t, 16*len(raw)+16<<10, "a query", func() { err = got.query(raw) })
 		if err != nil {
 			if request.AsError(err).Message == "" {

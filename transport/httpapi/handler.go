@@ -73,6 +73,7 @@ func (x *exchange) reset() {
 	*x = exchange{
 		body:    x.body[:0],
 		reply:   reply{out: x.out[:0], headers: x.headers[:0], values: x.values[:0]},
+		fields:  fields{lastLimit: x.fields.lastLimit},
 		checks:  x.checks[:0],
 		answers: x.answers[:0],
 		wrong:   x.wrong[:0],

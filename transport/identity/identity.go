@@ -333,6 +333,9 @@ func (r *Resolver) Named(gateway netip.Addr, value string) string {
 // isAddress reports whether overrides and bans take a key for an address or a network. They accept more than a list of proxies does,
 // such as a zone.
 func isAddress(key string) bool {
+	if !strings.ContainsAny(key, ".:") {
+		return false // without the errors that the parsers would build
+	}
 	if _, err := netip.ParseAddr(key); err == nil {
 		return true
 	}
