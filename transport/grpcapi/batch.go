@@ -2,31 +2,51 @@ package grpcapi
 
 import (
 	"fmt"
-	"slices"
+	"math/bits"
 	"sync"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
+	"github.com/tokenring/tokenring/transport/codec"
 )
 
-// The generated messages of one check take over 600 bytes. Allocating and collecting them was a tenth of the CPU time of
-// a batch, so calls of CheckBatch reuse them.
+// The generated messages of one check take over 600 bytes. Allocating and collecting them would take a tenth of the CPU
+// time of a batch, so CheckBatch and CheckStream reuse them.
 
-// batchMemory has the messages of one call. Those beyond the length of a slice are zero.
+// batchMemory has the messages of one batch. Those beyond the length of a slice are zero.
 type batchMemory struct {
-	requests  []tokenringv1.CheckRequest
+	requests  []checkRequest
 	responses []tokenringv1.CheckResponse
+	pool      *sync.Pool
 }
 
-var batchMemories = sync.Pool{New: func() any { return new(batchMemory) }}
+// batchMemories[n] has memories for 2^n checks. With a single pool, a stream that does not read its responses could hold
+// the memory of a large batch with each small one.
+var batchMemories [bits.UintSize]sync.Pool
 
-// release gives the memory back to the pool. A call that fails before its response is encoded may leave that out.
-func (m *batchMemory) release() {
+// newBatchMemory returns empty messages for so many checks.
+func newBatchMemory(checks int) *batchMemory {
+	n := bits.Len(uint(max(checks, 1) - 1))
+	m, ok := batchMemories[n].Get().(*batchMemory)
+	if !ok {
+		m = &batchMemory{make([]checkRequest, 1<<n), make([]tokenringv1.CheckResponse, 1<<n), &batchMemories[n]}
+	}
+	m.requests, m.responses = m.requests[:checks], m.responses[:checks]
+	return m
+}
+
+// dropRequests frees what the requests refer to, which can be much more than their responses do.
+func (m *batchMemory) dropRequests() {
 	clear(m.requests)
+	m.requests = m.requests[:0]
+}
+
+// release gives the memory back to the pool. A batch that fails before its response is encoded may leave that out.
+func (m *batchMemory) release() {
+	m.dropRequests()
 	clear(m.responses)
-	m.requests, m.responses = m.requests[:0], m.responses[:0]
-	batchMemories.Put(m)
+	m.pool.Put(m)
 }
 
 // A batchRequest is a CheckBatchRequest that is decoded into reused memory.
@@ -38,15 +58,14 @@ type batchRequest struct {
 // checksField is the number of CheckBatchRequest.checks.
 const checksField = 1
 
-// UnmarshalVT replaces the generated method. It skips unknown fields.
-func (r *batchRequest) UnmarshalVT(data []byte) error {
-	count, err := countFields(data)
-	if err != nil {
+// decode reads a batch in which countFields has found count checks. It skips unknown fields.
+func (r *batchRequest) decode(data []byte, count int) error {
+	if err := codec.Weigh(data, r); err != nil {
 		return err
 	}
-	r.memory = batchMemories.Get().(*batchMemory)
-	r.memory.requests = slices.Grow(r.memory.requests, count)[:count]
+	r.memory = newBatchMemory(count)
 	r.Checks = make([]*tokenringv1.CheckRequest, 0, count)
+	previousLimit := ""
 	for len(data) > 0 {
 		number, kind, tagSize := protowire.ConsumeTag(data) // countFields has validated each field
 		value := data[tagSize:]
@@ -59,18 +78,58 @@ func (r *batchRequest) UnmarshalVT(data []byte) error {
 		}
 		encoded, _ := protowire.ConsumeBytes(value)
 		check := &r.memory.requests[len(r.Checks)]
-		if err := check.UnmarshalVT(encoded); err != nil {
+		if err := check.decode(encoded, previousLimit); err != nil {
 			return err
 		}
-		r.Checks = append(r.Checks, check)
+		previousLimit = check.Limit
+		r.Checks = append(r.Checks, &check.CheckRequest)
 	}
 	return nil
 }
 
-// newResponses returns an empty response for each check, in the memory of the request.
-func (r *batchRequest) newResponses() []tokenringv1.CheckResponse {
-	r.memory.responses = slices.Grow(r.memory.responses, len(r.Checks))[:len(r.Checks)]
-	return r.memory.responses
+// A checkRequest is a CheckRequest with the values that its Key and Cost point to.
+type checkRequest struct {
+	tokenringv1.CheckRequest
+	key  string
+	cost int64
+}
+
+// The tags of the first fields of a CheckRequest.
+const (
+	limitTag = 1<<3 | byte(protowire.BytesType)
+	keyTag   = 2<<3 | byte(protowire.BytesType)
+	costTag  = 3<<3 | byte(protowire.VarintType)
+)
+
+// decode reads a leading limit, key and cost with one allocation, where the generated method needs four. That method reads
+// the rest, including these fields if they come later.
+func (c *checkRequest) decode(data []byte, previousLimit string) error {
+	limit, data, _ := cut(data, limitTag, protowire.ConsumeBytes)
+	c.Limit = previousLimit
+	if string(limit) != previousLimit {
+		c.Limit = string(limit)
+	}
+	key, data, found := cut(data, keyTag, protowire.ConsumeBytes)
+	if found {
+		c.key = string(key)
+		c.Key = &c.key
+	}
+	cost, data, found := cut(data, costTag, protowire.ConsumeVarint)
+	if found {
+		c.cost = int64(cost)
+		c.Cost = &c.cost
+	}
+	return c.UnmarshalVT(data)
+}
+
+// cut removes the first field of a message if it has the given tag and consume can read its value.
+func cut[T any](data []byte, tag byte, consume func([]byte) (T, int)) (value T, rest []byte, found bool) {
+	if len(data) > 0 && data[0] == tag {
+		if read, size := consume(data[1:]); size >= 0 {
+			return read, data[1+size:], true
+		}
+	}
+	return value, data, false
 }
 
 // A batchResponse is the response to a batchRequest. The codec releases their memory once it has encoded the response.

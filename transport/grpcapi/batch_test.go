@@ -1,6 +1,7 @@
 package grpcapi
 
 import (
+	"fmt"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
@@ -30,5 +31,29 @@ func TestBatchesLeaveNothingBehind(t *testing.T) {
 	}
 	if got := send(); len(got.GetResults()) != 0 {
 		t.Errorf("an empty batch gets %v", got)
+	}
+}
+
+// The messages of a stream are decided while the responses to earlier ones wait for the writer.
+func TestStreamedResponsesKeepTheirMemory(t *testing.T) {
+	const count = 500
+	_, conn := start(t, newLimiter())
+	stream := openStream(t, within(t), conn)
+	for id := range uint64(count) {
+		if err := stream.Send(batch(&tokenringv1.CheckRequest{Id: id, Key: new(fmt.Sprint(id))})); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for seen := map[uint64]bool{}; len(seen) < count; {
+		res, err := stream.Recv()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, r := range res.GetResults() {
+			if seen[r.GetId()] || r.GetKey() != fmt.Sprint(r.GetId()) {
+				t.Fatalf("%v is repeated, or has the key of another check", r)
+			}
+			seen[r.GetId()] = true
+		}
 	}
 }

@@ -37,7 +37,7 @@ func (s *Server) checkBatch(ctx context.Context, waited time.Duration, m *batchR
 		return nil, err
 	}
 	res := &batchResponse{memory: m.memory}
-	res.Results = s.decideInto(ctx, waited, client, m.GetChecks(), m.newResponses())
+	res.Results = s.decideInto(ctx, waited, client, m.GetChecks(), m.memory.responses)
 	shrink(&res.CheckBatchResponse)
 	return res, nil
 }

@@ -84,36 +84,40 @@ func (c messages) unmarshalOther(data mem.BufferSlice, v any) error {
 // unmarshal refuses a batch with too many checks before it decodes it: an empty check has two bytes in a
 // message, but takes a hundred in memory.
 func (c messages) unmarshal(data mem.BufferSlice, v any) error {
-	_, isBatch := v.(interface {
-		GetChecks() []*tokenringv1.CheckRequest
-	})
-	if isBatch && data.Len() > 2*request.MaxChecks {
-		buffer := data.MaterializeToBuffer(mem.DefaultBufferPool())
-		defer buffer.Free()
-		count, err := countFields(buffer.ReadOnlyData())
-		if err != nil {
-			return fmt.Errorf("decode message: %w", err)
-		}
-		if count > request.MaxChecks {
-			return request.Invalid("too many checks: expected at most %d", request.MaxChecks)
-		}
-		data = mem.BufferSlice{buffer}
+	batch, isBatch := v.(*batchRequest)
+	if !isBatch {
+		return c.Proto.Unmarshal(data, v)
 	}
-	return c.Proto.Unmarshal(data, v)
+	buffer := data.MaterializeToBuffer(mem.DefaultBufferPool())
+	defer buffer.Free()
+	count, checks, err := countFields(buffer.ReadOnlyData())
+	if count > request.MaxChecks {
+		return request.Invalid("too many checks: expected at most %d", request.MaxChecks)
+	}
+	if err == nil {
+		err = batch.decode(buffer.ReadOnlyData(), checks)
+	}
+	if err != nil {
+		return fmt.Errorf("decode message: %w", err)
+	}
+	return nil
 }
 
-// countFields counts the fields of an encoded message. An error means that the message must be refused: the
-// generated code may be able to read a field that this function cannot, and further fields behind it that
+// countFields counts the fields of an encoded batch, and the checks among them. An error means that the batch must be
+// refused: the generated code may be able to read a field that this function cannot, and further fields behind it that
 // were not counted.
-func countFields(b []byte) (count int, err error) {
+func countFields(b []byte) (count, checks int, err error) {
 	for ; len(b) > 0; count++ {
-		_, _, n := protowire.ConsumeField(b)
+		number, _, n := protowire.ConsumeField(b)
 		if n < 0 {
-			return 0, protowire.ParseError(n)
+			return 0, 0, protowire.ParseError(n)
+		}
+		if number == checksField {
+			checks++
 		}
 		b = b[n:]
 	}
-	return count, nil
+	return count, checks, nil
 }
 
 // service returns a description of the service in which messages are read by receive.

@@ -41,12 +41,14 @@ func FuzzBatch(f *testing.F) {
 	f.Add(append([]byte("\xa8\x80\x80\x80\x80\x01\x00"), bytes.Repeat([]byte("\x0a\x00"), request.MaxChecks+1)...), uint16(1))
 	// This field is unknown, and its tag is longer than necessary. Only the protobuf library shortens it.
 	f.Add([]byte("\xd8\x00\xd8\x00"), uint16(1))
+	// The key comes twice, and before the limit.
+	f.Add([]byte("\x0a\x09\x12\x01a\x0a\x01b\x12\x01c"), uint16(2))
 	c := messages{codec.New(), nil}
 	f.Fuzz(func(t *testing.T, data []byte, times uint16) {
 		// Repeated messages are one longer message.
 		data = bytes.Repeat(data, max(1, min(int(times), maxMessage/max(1, len(data)))))
 		var in incoming
-		batch := new(tokenringv1.CheckBatchRequest)
+		batch := new(batchRequest)
 		alloc.Within(t, readBytes(len(data)), "a batch", func() {
 			in = incoming{ctx: t.Context(), gate: admission.New(admission.Config{}), message: batch}
 			if err := c.Unmarshal(mem.BufferSlice{mem.SliceBuffer(data)}, &in); err != nil {
@@ -54,20 +56,17 @@ func FuzzBatch(f *testing.F) {
 			}
 		})
 		if in.err != nil {
+			if tooShortForBounds := len(data) <= 2*request.MaxChecks; tooShortForBounds && isWellFormed(data) {
+				t.Errorf("%q is refused: %v", data, in.err)
+			}
 			return
 		}
 		if len(batch.GetChecks()) > request.MaxChecks {
 			t.Errorf("%d checks are accepted", len(batch.GetChecks()))
 		}
-		wantAsLibrary(t, data, batch)
 		// Each input gets the memory of an earlier one, so this also finds what is left over in it.
-		reused := new(batchRequest)
-		if c.unmarshal(mem.BufferSlice{mem.SliceBuffer(data)}, reused) == nil {
-			wantAsLibrary(t, data, &reused.CheckBatchRequest)
-			reused.memory.release()
-		} else if proto.Unmarshal(data, new(tokenringv1.CheckBatchRequest)) == nil {
-			t.Errorf("%q is refused for a call of CheckBatch", data)
-		}
+		defer batch.memory.release()
+		wantAsLibrary(t, data, &batch.CheckBatchRequest)
 		for _, m := range batch.GetChecks() {
 			checks, err := new(requestOf(m)).Append(nil, identity.Client{Trusted: true})
 			if err != nil && (len(checks) > 0 || request.AsError(err).Message == "") {
@@ -78,6 +77,12 @@ func FuzzBatch(f *testing.F) {
 			}
 		}
 	})
+}
+
+// isWellFormed reports whether both the generated code and the protobuf library accept a batch.
+func isWellFormed(data []byte) bool {
+	var m tokenringv1.CheckBatchRequest
+	return m.UnmarshalVT(data) == nil && proto.Unmarshal(data, &m) == nil
 }
 
 // wantAsLibrary compares the known fields of a message with the ones that the protobuf library reads from the

@@ -34,12 +34,18 @@ type conversation struct {
 	begin  time.Time           // of the clock for deadlines
 	places chan struct{}       // holds one entry for each message that is being decided
 	room   *semaphore.Weighted // bounds the checks whose answers were not sent yet
-	out    chan []*tokenringv1.CheckResponse
+	out    chan decided
 	stuck  chan struct{} // closed when the client does not read its answers
 
 	mu       sync.Mutex     // guards ended; held to add to deciding, which must not grow once ended is set
 	ended    bool           // no more messages are decided
 	deciding sync.WaitGroup // messages that are being decided
+}
+
+// decided has the responses to one message, and the memory that the writer releases after sending them.
+type decided struct {
+	results []*tokenringv1.CheckResponse
+	memory  *batchMemory
 }
 
 // CheckStream decides checks until the client closes its side of the stream or the server is closed. Checks
@@ -54,7 +60,7 @@ func (s *Server) CheckStream(stream checkStream) error {
 		begin:  time.Now(),
 		places: make(chan struct{}, atOnce),
 		room:   semaphore.NewWeighted(maxUnsent),
-		out:    make(chan []*tokenringv1.CheckResponse, atOnce),
+		out:    make(chan decided, atOnce),
 		stuck:  make(chan struct{}),
 	}
 	var err error
@@ -93,7 +99,7 @@ func (c *conversation) read() error {
 // accept reads the next message and starts deciding it. It reports whether another one may follow.
 func (c *conversation) accept() (more bool, err error) {
 	defer c.server.gate.Recover(func(e *request.Error) { more, err = false, admission.Status(e) })
-	m, started := new(tokenringv1.CheckBatchRequest), false
+	m, started := new(batchRequest), false
 	turn, err := c.server.receive(c.stream.Context(), c.stream.RecvMsg, m)
 	defer func() {
 		if !started {
@@ -117,13 +123,13 @@ func (c *conversation) accept() (more bool, err error) {
 		return false, err
 	}
 	c.places <- struct{}{}
-	started = c.start(m.GetChecks(), client, turn)
+	started = c.start(m, client, turn)
 	return started, nil
 }
 
 // start decides checks in the background and then ends their turn. It reports false if the conversation has
 // ended.
-func (c *conversation) start(checks []*tokenringv1.CheckRequest, client identity.Client, turn fairqueue.Turn) bool {
+func (c *conversation) start(m *batchRequest, client identity.Client, turn fairqueue.Turn) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.ended {
@@ -133,11 +139,12 @@ func (c *conversation) start(checks []*tokenringv1.CheckRequest, client identity
 		// A stream can stay open for days, so each message has a span, and the stream has none.
 		ctx, span := c.server.tracer.StartRPC(c.stream.Context(), tokenringv1.RateLimitService_CheckStream_FullMethodName,
 			func(context.Context) bool { return client.Trusted })
-		timely, expired := c.dropExpired(checks)
-		results := append(c.server.decide(ctx, turn.Waited, client, timely), expired...)
+		timely, expired := c.dropExpired(m.GetChecks())
+		results := append(c.server.decideInto(ctx, turn.Waited, client, timely, m.memory.responses), expired...)
+		m.memory.dropRequests()
 		span.EndRPC(nil)
 		turn.End()
-		c.out <- results
+		c.out <- decided{results, m.memory}
 		<-c.places
 	})
 	return true
@@ -172,15 +179,12 @@ func (c *conversation) end() {
 // write sends answers. Results that are ready at the same time are sent as one message.
 func (c *conversation) write() {
 	var broken error
-	for results := range c.out {
-		for more := true; more && len(results) < request.MaxChecks; {
-			select {
-			case next := <-c.out:
-				results = append(results, next...)
-				more = next != nil // nil if out is closed
-			default:
-				more = false
-			}
+	for first := range c.out {
+		results, memories := first.results, []*batchMemory{first.memory}
+		for len(c.out) > 0 && len(results) < request.MaxChecks {
+			next := <-c.out
+			results = append(results, next.results...)
+			memories = append(memories, next.memory)
 		}
 		// If the stream is broken, the reader gets an error too and ends. Results are dropped until then.
 		if broken == nil {
@@ -189,6 +193,9 @@ func (c *conversation) write() {
 			if !late.Stop() {
 				broken = errStuck
 			}
+		}
+		for _, m := range memories {
+			m.release()
 		}
 		c.room.Release(int64(len(results)))
 	}
