@@ -97,8 +97,8 @@ func (s *Server) decideInto(
 	for i, m := range checks {
 		results[i] = &messages[i]
 		results[i].Id, results[i].DryRun = m.GetId(), m.GetDryRun()
-		r := requestOf(m)
-		err := useDryRunCost(&r, m)
+		var r request.Request
+		err := readRequest(&r, m)
 		if err == nil {
 			a.checks, err = r.AppendItemized(a.checks, client)
 		}
@@ -149,20 +149,32 @@ func (a *asked) drop() {
 	askeds.Put(a)
 }
 
-func requestOf(m *tokenringv1.CheckRequest) request.Request {
-	r := request.Request{
-		Limit: m.GetLimit(), Key: m.Key, Cost: m.Cost, Charge: m.GetCharge(), Burst: m.Burst, Concurrent: m.Concurrent,
-		Limits: m.Limits, Keys: m.Keys, Period: m.GetPeriod(), Plan: m.GetPlan(), AnchorDay: m.AnchorDay, Costs: m.Costs,
-		MaxWaitMS: &m.MaxWaitMs, PauseMS: m.PauseMs, DryRun: m.GetDryRun(), Window: given(&m.Window),
-	}
+// readRequest fills r in place, since a batch would spend much time on copies.
+func readRequest(r *request.Request, m *tokenringv1.CheckRequest) error {
+	r.Limit = m.Limit
+	r.Key = m.Key
+	r.Cost = m.Cost
+	r.Charge = m.Charge
+	r.Period = m.Period
+	r.MaxWaitMS = &m.MaxWaitMs
+	r.PauseMS = m.PauseMs
+	r.DryRun = m.DryRun
+	r.Plan = m.Plan
+	r.AnchorDay = m.AnchorDay
 	r.Rate = given(&m.Rate)
+	r.Burst = m.Burst
 	r.Quota = given(&m.Quota)
 	r.Timezone = given(&m.Timezone)
+	r.Concurrent = m.Concurrent
 	r.Hold = given(&m.Hold)
+	r.Window = given(&m.Window)
+	r.Limits = m.Limits
+	r.Keys = m.Keys
+	r.Costs = m.Costs
 	if len(m.Costs) > 0 && m.GetCost() == 0 {
 		r.Cost = nil // it is meant for older nodes, which ignore costs and then only peek
 	}
-	return r
+	return useDryRunCost(r, m)
 }
 
 // useDryRunCost replaces the cost of 0 that is meant for older nodes, which ignore dry_run and then only peek.

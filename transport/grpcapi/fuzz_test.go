@@ -68,7 +68,11 @@ func FuzzBatch(f *testing.F) {
 		defer batch.memory.release()
 		wantAsLibrary(t, data, &batch.CheckBatchRequest)
 		for _, m := range batch.GetChecks() {
-			checks, err := new(requestOf(m)).Append(nil, identity.Client{Trusted: true})
+			var r request.Request
+			if readRequest(&r, m) != nil {
+				continue
+			}
+			checks, err := r.Append(nil, identity.Client{Trusted: true})
 			if err != nil && (len(checks) > 0 || request.AsError(err).Message == "") {
 				t.Errorf("%v asks for %v and gets %v", m, checks, err)
 			}
