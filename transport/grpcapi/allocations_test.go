@@ -68,7 +68,7 @@ func calls(method grpc.MethodDesc) func(checkStream) error {
 
 // A check allocates only its key. That is a copy, since a limiter may keep it and the buffer of the message is reused.
 // The rest is paid once per message: the values and buffers that are passed to the library, the name of the limit, and
-// in a stream a goroutine and a timer. Check has generated messages, which are not reused.
+// in a stream a closure and a timer. Check has generated messages, which are not reused.
 func TestAllocations(t *testing.T) {
 	alloc.SkipUnderRace(t)
 	s := New(Config{Limiter: forgetful{}, Identity: identity.New(identity.Config{TrustClientID: true})})
@@ -81,7 +81,7 @@ func TestAllocations(t *testing.T) {
 	}{
 		"Check":       {calls(s.service().Methods[0]), check, 1, 12},
 		"CheckBatch":  {calls(s.service().Methods[1]), hundred, 100, 8},
-		"CheckStream": {s.CheckStream, hundred, 100, 13},
+		"CheckStream": {s.CheckStream, hundred, 100, 12},
 	} {
 		t.Run(name, func(t *testing.T) {
 			data, err := messages{}.Marshal(c.message)

@@ -61,6 +61,7 @@ const (
 	handshakeTimeout = 3 * time.Second
 	maxStreams       = 100 // open calls and streams on one connection
 	workers          = 256 // goroutines, of which each answers one call after another
+	deciders         = 16  // likewise, for the messages of all streams
 )
 
 // Config says how a Server is built.
@@ -126,6 +127,7 @@ type Server struct {
 	listener    atomic.Pointer[handshake.Listener] // nil unless Start has got one
 
 	grpc    *grpc.Server // nil until Start
+	jobs    chan func()  // received by idle deciders
 	health  *health.Server
 	leaving context.Context // ends when Close is called, which ends all streams
 	leave   context.CancelFunc
@@ -145,7 +147,7 @@ func New(c Config) *Server {
 		gate: admission.New(admission.Config{
 			Limiter: c.Limiter, Leases: c.Leases, Identity: c.Identity, Refusals: c.Refusals, Queue: c.Queue, Logger: c.Logger, Tracer: tracer,
 		}),
-		tracer: tracer, identity: c.Identity, streams: c.Streams, log: c.Logger, health: health.NewServer(),
+		tracer: tracer, identity: c.Identity, streams: c.Streams, log: c.Logger, health: health.NewServer(), jobs: make(chan func()),
 	}
 	s.callTimeout, s.sendTimeout = cmp.Or(c.CallTimeout, 5*time.Second), cmp.Or(c.SendTimeout, 10*time.Second)
 	s.colocator, _ = c.Limiter.(colocator)
@@ -257,6 +259,9 @@ func (s *Server) Start(ln net.Listener) {
 	watched, _ := ln.(*handshake.Listener)
 	s.listener.Store(watched)
 	s.grpc = s.newServer()
+	for range deciders {
+		s.running.Go(s.runJobs)
+	}
 	s.running.Go(func() {
 		if err := s.grpc.Serve(ln); err != nil && !errors.Is(err, grpc.ErrServerStopped) {
 			s.log.Error("grpc server ended", "error", err)

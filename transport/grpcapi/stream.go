@@ -135,7 +135,9 @@ func (c *conversation) start(m *batchRequest, client identity.Client, turn fairq
 	if c.ended {
 		return false
 	}
-	c.deciding.Go(func() {
+	c.deciding.Add(1)
+	c.server.background(func() {
+		defer c.deciding.Done()
 		// A stream can stay open for days, so each message has a span, and the stream has none.
 		ctx, span := c.server.tracer.StartRPC(c.stream.Context(), tokenringv1.RateLimitService_CheckStream_FullMethodName,
 			func(context.Context) bool { return client.Trusted })
@@ -148,6 +150,27 @@ func (c *conversation) start(m *batchRequest, client identity.Client, turn fairq
 		<-c.places
 	})
 	return true
+}
+
+// background starts a job at once. It prefers an idle decider, since a new goroutine has to grow its stack.
+func (s *Server) background(job func()) {
+	select {
+	case s.jobs <- job:
+	default:
+		go job()
+	}
+}
+
+// runJobs is a decider. It returns when the server is closed.
+func (s *Server) runJobs() {
+	for {
+		select {
+		case job := <-s.jobs:
+			job()
+		case <-s.leaving.Done():
+			return
+		}
+	}
 }
 
 func (c *conversation) clock() int64 { return time.Since(c.begin).Milliseconds() }
