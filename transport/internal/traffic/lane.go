@@ -43,15 +43,16 @@ func (r *ranks) halve() {
 
 // A lane has a part of the checks of the present second.
 type lane struct {
-	mu     sync.Mutex // guards what follows
-	ranks  *ranks
-	random rand.PCG
-	limits map[string]*inflow
-	last   *inflow
-	cells  []laneCell
-	index  map[uint64]int32 // of cells, by hash and tag
-	most   int              // cells
-	_      [64]byte         // keeps other lanes out of its cache lines
+	mu      sync.Mutex // guards what follows
+	ranks   *ranks
+	random  rand.PCG
+	limits  map[string]*inflow
+	last    *inflow
+	cells   []laneCell
+	pending []pendingCheck
+	index   map[uint64]int32 // of cells, by hash and tag
+	most    int              // cells
+	_       [64]byte         // keeps other lanes out of its cache lines
 }
 
 // An inflow has the checks of one limit in a lane.
@@ -74,6 +75,16 @@ type laneCell struct {
 	of *inflow
 	batchCell
 }
+
+// A pendingCheck is sampled, but not yet counted in its cell.
+type pendingCheck struct {
+	of         *inflow
+	hash       uint64
+	cost, time int64
+	tag        tag
+}
+
+const mostPending = 64
 
 func newLane(r *ranks) *lane {
 	return &lane{ranks: r, random: *rand.NewPCG(rand.Uint64(), 0), limits: map[string]*inflow{}, index: map[uint64]int32{}}
@@ -105,7 +116,10 @@ func (l *lane) addFirst(checks []node.Check, answers []node.Answer, now int64) (
 		}
 		hash := xxhash.Sum64String(answers[n].Key) ^ in.seed
 		if rank := l.ranks.count(hash, uint32(l.random.Uint64())); levelOf(hash)+rank >= in.threshold {
-			l.keep(in, hash, tagOf(does, rank), max(c.Cost, -c.Cost), now)
+			l.pending = append(l.pending, pendingCheck{in, hash, max(c.Cost, -c.Cost), now, tagOf(does, rank)})
+		}
+		if len(l.pending) == mostPending {
+			l.keepPending()
 		}
 	}
 	return n
@@ -120,6 +134,16 @@ func (l *lane) inflow(limit string) *inflow {
 		}
 	}
 	return l.last
+}
+
+// keepPending counts the pending checks. Most cells are not in the cache, and in a short loop the processor fetches several at once.
+func (l *lane) keepPending() {
+	for i := range l.pending {
+		if p := &l.pending[i]; levelOf(p.hash)+p.tag.rank() >= p.of.threshold { // keep may have raised it
+			l.keep(p.of, p.hash, p.tag, p.cost, p.time)
+		}
+	}
+	l.pending = l.pending[:0]
 }
 
 func (l *lane) keep(in *inflow, hash uint64, t tag, cost, now int64) {
@@ -167,6 +191,7 @@ func (l *lane) thin() {
 func (l *lane) drain(to map[string]*batch, lowestThreshold func(limit string) uint8) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.keepPending()
 	for name, in := range l.limits {
 		if in.empty() {
 			delete(l.limits, name)
