@@ -65,18 +65,20 @@ func rateOf(maxBurst, count, period int64) (bucket.Limit, error) {
 
 // checkLimit is TOKENRING.CHECK, for the limits that have a name.
 func checkLimit(c *conn, cmd command) error {
-	var options checkOptions
+	options := &c.options
+	defer func() { *options = checkOptions{} }()
+	options.key = string(cmd[2])
 	if err := options.read(cmd[3:]); err != nil {
 		return err
 	}
-	limit, key := string(cmd[1]), string(cmd[2])
+	limit := string(cmd[1])
 	if !limits.ValidName(limit) {
 		return fmt.Errorf("ERR limit is %s: expected the name of one limit, such as default", request.Quote(limit))
 	}
-	if key == "" {
+	if options.key == "" {
 		return fmt.Errorf("ERR key: is empty: expected 1 to %d bytes", bucket.MaxKeyBytes)
 	}
-	r := options.request(limit, &key)
+	r := options.request(limit)
 	check, err := r.Check(c.caller.Client)
 	if err != nil {
 		return coded(err)

@@ -34,8 +34,9 @@ type conn struct {
 	caller caller
 	batch  *batch // nil if no check waits for its decision
 
-	in      []byte  // what has arrived and was not carried out yet
-	words   command // memory for the next command
+	in      []byte       // what has arrived and was not carried out yet
+	words   command      // memory for the next command
+	options checkOptions // memory for a TOKENRING.CHECK, whose request points into it
 	out     reply
 	since   time.Time // when the wait for the next command began, or its first byte came
 	writeBy time.Time // the deadline for writing that the system has

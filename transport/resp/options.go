@@ -12,10 +12,10 @@ import (
 
 const checkUsage = "limit key [cost] [PLAN name] [ANCHOR_DAY day] [MAX_WAIT_MS milliseconds] [DRY_RUN] [WITHLEASE] [WITHLOCKED]"
 
-// checkOptions are the arguments of TOKENRING.CHECK after the key.
+// checkOptions are the arguments of TOKENRING.CHECK after the limit.
 type checkOptions struct {
 	cost, day, maxWaitMS    int64
-	plan                    string
+	key, plan               string
 	hasPlan, hasDay, dryRun bool
 	extras
 }
@@ -73,8 +73,8 @@ func optionName(word []byte) string {
 	return ""
 }
 
-func (o *checkOptions) request(limit string, key *string) request.Request {
-	r := request.Request{Limit: limit, Key: key, Cost: &o.cost, Plan: o.plan, MaxWaitMS: &o.maxWaitMS, DryRun: o.dryRun}
+func (o *checkOptions) request(limit string) request.Request {
+	r := request.Request{Limit: limit, Key: &o.key, Cost: &o.cost, Plan: o.plan, MaxWaitMS: &o.maxWaitMS, DryRun: o.dryRun}
 	if o.hasDay {
 		r.AnchorDay = &o.day
 	}
