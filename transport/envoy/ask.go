@@ -35,8 +35,6 @@ type call struct {
 	order   []int         // checks[i] is for asked[order[i]]
 	checks  []node.Check
 	answers []node.Answer
-	key     []byte                   // while it is made
-	buckets map[bucketID]*descriptor // of the joint descriptors
 }
 
 type bucketID struct{ name, key string }
@@ -58,7 +56,7 @@ type descriptor struct {
 	answer   *node.Answer // nil if no bucket was asked
 }
 
-var calls = sync.Pool{New: func() any { return &call{buckets: map[bucketID]*descriptor{}} }}
+var calls = sync.Pool{New: func() any { return new(call) }}
 
 // release clears c and gives it back to the pool.
 func (c *call) release() {
@@ -66,10 +64,8 @@ func (c *call) release() {
 	clear(c.entries)
 	clear(c.checks)
 	clear(c.answers)
-	clear(c.buckets)
 	*c = call{
-		asked: c.asked[:0], entries: c.entries[:0], order: c.order[:0], checks: c.checks[:0], answers: c.answers[:0], key: c.key[:0],
-		buckets: c.buckets,
+		asked: c.asked[:0], entries: c.entries[:0], order: c.order[:0], checks: c.checks[:0], answers: c.answers[:0],
 	}
 	calls.Put(c)
 }
@@ -216,19 +212,20 @@ func (c *call) ask(ctx context.Context, client identity.Client, waited time.Dura
 // request. A bucket is only there once, as joint checks want it: Envoy repeats a descriptor if a route and its virtual
 // host have the same action.
 func (c *call) chooseJoint() {
+	buckets := map[bucketID]*descriptor{} // of the joint descriptors
+	var space [256]byte                   // for most keys
 	for i := range c.asked {
 		d := &c.asked[i]
 		if !d.limited() {
 			continue
 		}
-		c.key = appendKey(c.key[:0], c.domain, d.entries, d.rule.Patterns)
-		d.key = string(c.key)
+		d.key = string(appendKey(space[:0], c.domain, d.entries, d.rule.Patterns))
 		if len(c.asked) == 1 || d.spent || d.GetIsNegativeHits() || d.rule.Shadow || c.inQuotaMode(d) {
 			continue
 		}
 		id := bucketID{d.terms.bucket, d.key}
-		if first := c.buckets[id]; first == nil {
-			d.joint, c.buckets[id] = true, d
+		if first := buckets[id]; first == nil {
+			d.joint, buckets[id] = true, d
 		} else if first.terms.limit == d.terms.limit { // callers may bring different ones
 			d.first, first.more = first, first.more+d.hits
 		} else {

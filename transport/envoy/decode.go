@@ -2,6 +2,7 @@ package envoy
 
 import (
 	"fmt"
+	"slices"
 
 	ratelimitv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
 	rlsv3 "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
@@ -23,21 +24,29 @@ func Decode(data []byte, v any) (isRequest bool, err error) {
 	if !ok {
 		return false, nil
 	}
+	return true, decodeRequest(fields{data: data, text: string(data)}, r)
+}
+
+func decodeRequest(f fields, r *rlsv3.RateLimitRequest) error {
 	const domain, descriptors, hits = 1, 2, 3
-	err = eachField(data, func(f field) error {
+	unused := make([]decoded, f.count(descriptors))
+	r.Descriptors = slices.Grow(r.Descriptors, len(unused))
+	for f.next() {
 		switch {
 		case f.is(domain, protowire.BytesType):
-			r.Domain = string(f.value)
+			r.Domain = f.string()
 		case f.is(descriptors, protowire.BytesType):
-			d := new(decoded)
+			d := &unused[0]
+			unused = unused[1:]
 			r.Descriptors = append(r.Descriptors, &d.RateLimitDescriptor)
-			return d.decode(f.value)
+			if err := d.decode(f.message()); err != nil {
+				return err
+			}
 		case f.is(hits, protowire.VarintType):
-			r.HitsAddend = uint32(f.n)
+			r.HitsAddend = uint32(f.varint())
 		}
-		return nil
-	})
-	return true, err
+	}
+	return f.err
 }
 
 // A decoded is a descriptor with its first entry, in one piece of memory. Most have no other.
@@ -58,27 +67,18 @@ func (d *decoded) addEntry() *ratelimitv3.RateLimitDescriptor_Entry {
 	return e
 }
 
-func (d *decoded) decode(data []byte) error {
-	const entries, key, value = 1, 1, 2
+func (d *decoded) decode(f fields) error {
+	const entries = 1
 	var rest []byte // the other fields have no texts, so the library reads them
-	err := eachField(data, func(f field) error {
+	for f.next() {
 		if !f.is(entries, protowire.BytesType) {
-			rest = append(rest, f.all...)
-			return nil
+			rest = append(rest, f.data[f.begin:f.end]...)
+		} else if err := decodeEntry(f.message(), d.addEntry()); err != nil {
+			return err
 		}
-		e := d.addEntry()
-		return eachField(f.value, func(f field) error {
-			switch {
-			case f.is(key, protowire.BytesType):
-				e.Key = string(f.value)
-			case f.is(value, protowire.BytesType):
-				e.Value = string(f.value)
-			}
-			return nil
-		})
-	})
-	if err != nil || len(rest) == 0 {
-		return err
+	}
+	if f.err != nil || len(rest) == 0 {
+		return f.err
 	}
 	if err := (proto.UnmarshalOptions{Merge: true, DiscardUnknown: true}).Unmarshal(rest, &d.RateLimitDescriptor); err != nil {
 		return fmt.Errorf("decode descriptor: %w", err)
@@ -86,39 +86,80 @@ func (d *decoded) decode(data []byte) error {
 	return nil
 }
 
-// A field is one field of an encoded message.
-type field struct {
-	number protowire.Number
-	kind   protowire.Type
-	all    []byte // with number and kind
-	value  []byte // of a text or a message
-	n      uint64 // of a number
+func decodeEntry(f fields, e *ratelimitv3.RateLimitDescriptor_Entry) error {
+	const key, value = 1, 2
+	for f.next() {
+		switch {
+		case f.is(key, protowire.BytesType):
+			e.Key = f.string()
+		case f.is(value, protowire.BytesType):
+			e.Value = f.string()
+		}
+	}
+	return f.err
 }
 
-func (f field) is(number protowire.Number, kind protowire.Type) bool {
+// fields reads the fields of an encoded message, one after another.
+type fields struct {
+	data []byte
+	text string // a copy of data, which all decoded strings share
+	err  error  // why next has stopped before the end
+
+	// The current field.
+	number            protowire.Number
+	kind              protowire.Type
+	begin, value, end int // offsets in data
+}
+
+// next moves to the next field, and reports whether there is a valid one.
+func (f *fields) next() bool {
+	if f.end == len(f.data) {
+		return false
+	}
+	var size int
+	f.begin = f.end
+	f.number, f.kind, size = protowire.ConsumeTag(f.data[f.begin:])
+	if !f.advance(size) {
+		return false
+	}
+	f.value = f.end
+	if f.kind != protowire.BytesType {
+		return f.advance(protowire.ConsumeFieldValue(f.number, f.kind, f.data[f.end:]))
+	}
+	content, size := protowire.ConsumeBytes(f.data[f.end:])
+	f.value += size - len(content)
+	return f.advance(size)
+}
+
+// advance extends the current field by a size that protowire has returned, unless that stands for an error.
+func (f *fields) advance(size int) bool {
+	if size < 0 {
+		f.err = fmt.Errorf("decode request: %w", protowire.ParseError(size))
+		return false
+	}
+	f.end += size
+	return true
+}
+
+// count returns how many messages with this field number follow.
+func (f *fields) count(number protowire.Number) (n int) {
+	ahead := *f
+	for ahead.next() {
+		if ahead.is(number, protowire.BytesType) {
+			n++
+		}
+	}
+	return n
+}
+
+func (f *fields) is(number protowire.Number, kind protowire.Type) bool {
 	return f.number == number && f.kind == kind
 }
 
-// eachField calls do for each field of a message, until it returns an error.
-func eachField(data []byte, do func(field) error) error {
-	for len(data) > 0 {
-		number, kind, size := protowire.ConsumeField(data)
-		if size < 0 {
-			return fmt.Errorf("decode request: %w", protowire.ParseError(size))
-		}
-		f := field{number: number, all: data[:size]}
-		data = data[size:]
-		_, _, tag := protowire.ConsumeTag(f.all)
-		f.kind = kind
-		switch kind {
-		case protowire.BytesType:
-			f.value, _ = protowire.ConsumeBytes(f.all[tag:])
-		case protowire.VarintType:
-			f.n, _ = protowire.ConsumeVarint(f.all[tag:])
-		}
-		if err := do(f); err != nil {
-			return err
-		}
-	}
-	return nil
+func (f *fields) string() string  { return f.text[f.value:f.end] }
+func (f *fields) message() fields { return fields{data: f.data[f.value:f.end], text: f.string()} }
+
+func (f *fields) varint() uint64 {
+	n, _ := protowire.ConsumeVarint(f.data[f.value:]) // next has validated it
+	return n
 }
