@@ -60,7 +60,7 @@ type Config[Q, A any] struct {
 	// Open returns a new stream, which must end with the context.
 	Open func(context.Context) (Stream[Q, A], error)
 	// Tag is called just before a question is sent. It returns the question with its number, and with the
-	// time that is left to answer it.
+	// time that is left to answer it. It runs in the goroutine that calls Send next, and before the question's Do returns.
 	Tag func(q Q, number uint64, left time.Duration) Q
 	// Number returns the number that an answer carries.
 	Number func(A) uint64

@@ -56,7 +56,7 @@ type Pool struct {
 
 // A link is the connection for checks to a boot, and the stream for notes beside it.
 type link struct {
-	*mux.Mux[question, reply]
+	*mux.Mux[*bucket.Take, reply]
 	to      node.Peer
 	opened  chan struct{}  // closed when the connection for checks has first opened
 	calls   bool           // checks travel over gRPC, not in frames
@@ -168,9 +168,9 @@ func (p *Pool) Connected(boot uint64) bool {
 // takeBuffers are the slices that one call of Take needs. They are reused, which is safe because the mux does
 // not use them after Do has returned.
 type takeBuffers struct {
-	questions []question
-	replies   []reply
-	answered  []bool
+	takes    []*bucket.Take
+	replies  []reply
+	answered []bool
 }
 
 var takeBufferPool = sync.Pool{New: func() any { return new(takeBuffers) }}
@@ -190,14 +190,14 @@ func (p *Pool) Take(ctx context.Context, within time.Duration, to node.Peer, tak
 	}
 	defer l.users.Done()
 	a := takeBufferPool.Get().(*takeBuffers)
-	a.questions = a.questions[:0]
+	a.takes = a.takes[:0]
 	for i := range takes {
-		a.questions = append(a.questions, question{take: takes[i]})
+		a.takes = append(a.takes, &takes[i])
 	}
 	a.replies = slices.Grow(a.replies[:0], len(takes))[:len(takes)]
 	a.answered = slices.Grow(a.answered[:0], len(takes))[:len(takes)]
 	clear(a.answered)
-	err := l.Do(ctx, within, a.questions, a.replies, a.answered)
+	err := l.Do(ctx, within, a.takes, a.replies, a.answered)
 	if timedOut(ctx, within, err) {
 		p.reportLate(to.Boot, within)
 	}
@@ -216,7 +216,7 @@ func (p *Pool) Take(ctx context.Context, within time.Duration, to node.Peer, tak
 			outs[i] = bucket.Outcome{Err: err}
 		}
 	}
-	clear(a.questions)
+	clear(a.takes)
 	clear(a.replies)
 	takeBufferPool.Put(a)
 }
@@ -265,35 +265,46 @@ func (p *Pool) connect(to node.Peer) {
 func (p *Pool) newLink(to node.Peer) *link {
 	calls, opened := speechOf(p.listed[to.Boot]).calls(), make(chan struct{})
 	open := sync.OnceFunc(func() { close(opened) })
-	return &link{to: to, calls: calls, opened: opened, Mux: mux.New(mux.Config[question, reply]{
-		Open: func(ctx context.Context) (mux.Stream[question, reply], error) {
+	next := new(draft)
+	return &link{to: to, calls: calls, opened: opened, Mux: mux.New(mux.Config[*bucket.Take, reply]{
+		Open: func(ctx context.Context) (mux.Stream[*bucket.Take, reply], error) {
 			if calls {
 				c, err := p.openCall(ctx, to.Addr, p.speech(to.Boot), p.hello(to.Boot, toAsk))
-				return &askStream{end: c, opened: time.Now()}, err
+				return &askStream{end: c, next: next, opened: time.Now()}, err
 			}
 			c, err := p.open(ctx, to.Addr, p.speech(to.Boot), p.hello(to.Boot, toAsk))
-			return &askStream{end: c, opened: time.Now()}, err
+			return &askStream{end: c, next: next, opened: time.Now()}, err
 		},
-		Tag: func(q question, number uint64, left time.Duration) question {
-			q.seq, q.left = number, left
-			return q
-		},
+		Tag:      next.add,
 		Number:   func(r reply) uint64 { return r.seq },
-		Linked:   func(q *question) bool { return q.take.Linked },
+		Linked:   func(t **bucket.Take) bool { return (*t).Linked },
 		MaxBatch: maxChecks,
 		OnState:  func(bool) { open() },
 	})}
 }
 
+// A draft has the questions of the next message of a link. Only the writer of the mux uses it.
+type draft struct{ questions []question }
+
+// add copies a take while its caller still waits. By the time it is encoded, the caller may have given up and reused it.
+func (d *draft) add(t *bucket.Take, number uint64, left time.Duration) *bucket.Take {
+	d.questions = append(d.questions, question{take: *t, seq: number, left: left})
+	return nil
+}
+
 // An askStream is the stream of a mux: the end of a connection for checks at the node that asks.
 type askStream struct {
 	end
+	next    *draft
 	opened  time.Time
 	replies []reply // of the last message; reused for the next
 }
 
-func (a *askStream) Send(questions []question) error {
-	checks := checksToWire(questions)
+// Send sends the draft, and empties it.
+func (a *askStream) Send([]*bucket.Take) error {
+	checks := checksToWire(a.next.questions)
+	clear(a.next.questions)
+	a.next.questions = a.next.questions[:0]
 	defer checks.ReturnToVTPool() // Send has encoded it
 	checks.SentUs = 1 + time.Since(a.opened).Microseconds()
 	return a.end.Send(checks)
