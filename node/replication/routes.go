@@ -7,18 +7,41 @@ import (
 	"github.com/tokenring/tokenring/ring"
 )
 
-// routes has the route of each partition. Every check reads one, so that takes no lock. Each has its own pointer, since
-// partitions move by the thousand when a node joins, and a copy of more routes for each would be mostly garbage.
-type routes [ring.Partitions]atomic.Pointer[ownership.Route]
+// routes has the route of each partition. Every check reads one, so that takes no lock. Partitions with equal destinations
+// share one, which therefore stays in the processor's cache.
+type routes struct {
+	byPartition [ring.Partitions]atomic.Pointer[destination]
+	recent      map[destination]*destination // guarded by the keeper's lock
+}
+
+// A destination is a route without its partition.
+type destination struct {
+	to    uint64
+	epoch ownership.Epoch
+}
+
+// maxRecentDestinations bounds routes.recent, since epochs keep growing.
+const maxRecentDestinations = 256
 
 func (r *routes) init() {
-	all := make([]ownership.Route, len(r))
-	for i := range all {
-		all[i].Partition = i
-		r[i].Store(&all[i])
+	r.recent = map[destination]*destination{}
+	for i := range r.byPartition {
+		r.set(ownership.Route{Partition: i})
 	}
 }
 
-func (r *routes) of(partition int) ownership.Route { return *r[partition].Load() }
+func (r *routes) of(partition int) ownership.Route {
+	d := r.byPartition[partition].Load()
+	return ownership.Route{Partition: partition, To: d.to, Epoch: d.epoch}
+}
 
-func (r *routes) set(to ownership.Route) { r[to.Partition].Store(&to) }
+func (r *routes) set(route ownership.Route) {
+	if len(r.recent) == maxRecentDestinations {
+		clear(r.recent)
+	}
+	d := destination{route.To, route.Epoch}
+	if r.recent[d] == nil {
+		r.recent[d] = new(d)
+	}
+	r.byPartition[route.Partition].Store(r.recent[d])
+}
