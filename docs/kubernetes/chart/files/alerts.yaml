@@ -196,10 +196,10 @@ groups:
       - alert: TokenringHandshakesFail
         expr: |
           max by (namespace, job, port, cause) (
-            increase(tokenring_tls_handshake_failures_total{cause!="stray"}[5m])
-            unless (
-              tokenring_tls_handshake_failures_total{cause="no_client_certificate"}
-              and on (namespace, job, instance) tokenring_repeated_refusals_total
+            increase(tokenring_tls_handshake_failures_total{cause!~"stray|no_client_certificate"}[5m])
+            or (
+              increase(tokenring_tls_handshake_failures_total{cause!="stray"}[5m])
+              unless on (namespace, job, instance) tokenring_repeated_refusals_total
             )
           ) > 2
         for: 10m
