@@ -36,7 +36,7 @@ func certificate(t *testing.T) map[string]string {
 	template := func(n int64, authority bool) *x509.Certificate {
 		return &x509.Certificate{
 			SerialNumber: big.NewInt(n), Subject: pkix.Name{CommonName: "tokenring"}, NotBefore: time.Now().Add(-time.Hour),
-			NotAfter: time.Now().Add(time.Hour), IsCA: authority, BasicConstraintsValid: authority,
+			NotAfter: time.Now().Add(time.Hour), IsCA: authority, BasicConstraintsValid: authority, DNSNames: []string{"tokenring"},
 		}
 	}
 	authorityKey, key := newKey(t), newKey(t)
