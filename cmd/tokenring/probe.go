@@ -81,10 +81,12 @@ func (f *probeFlags) config(site string, hasMax bool) (c probe.Config, err error
 	case !f.exhaust:
 		c.MaxRequests = min(f.maxRequests, probe.FewRequests)
 	}
-	if c.URL, err = parseSite(site); err != nil {
+	c.URL, err = parseSite(site)
+	if err != nil {
 		return c, fmt.Errorf("the URL %w: expected one such as https://shop.example/api/search", err)
 	}
-	if c.Header, err = parseHeaders("-H", f.headers); err != nil {
+	c.Header, err = parseHeaders("-H", f.headers)
+	if err != nil {
 		return c, err
 	}
 	c.Forge, err = parseHeaders("--forge", f.forged)

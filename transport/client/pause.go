@@ -28,7 +28,8 @@ func (c *Client) Pause(ctx context.Context, limit, key string, d time.Duration) 
 // longestHold bounds the time for which a client pauses itself, since it does not know max_pause.
 const longestHold = 10 * time.Minute
 
-// A heldPause is one of this client that no owner has confirmed. It denies checks, whatever the nodes would respond.
+// A heldPause is a pause that this client has requested and no owner has confirmed. It denies the key's checks,
+// whatever the nodes would respond.
 type heldPause struct {
 	check Check
 	end   time.Time

@@ -385,11 +385,13 @@ func (f *fields) query(raw []byte) error {
 		case at.list != nil:
 			*at.list = strings.Split(string(value), ",")
 		case at.numbers != nil:
-			if *at.numbers, err = parseNumbers(name, string(value)); err != nil {
+			*at.numbers, err = parseNumbers(name, string(value))
+			if err != nil {
 				return err
 			}
 		case at.truth != nil:
-			if *at.truth, err = input.Bool(string(value)); err != nil {
+			*at.truth, err = input.Bool(string(value))
+			if err != nil {
 				return request.Invalid("%s: %v", name, err)
 			}
 		default:

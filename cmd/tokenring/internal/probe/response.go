@@ -27,7 +27,7 @@ type level struct {
 	moreAfter int64 // seconds, rounded up; 0 if unknown
 }
 
-// A response is what a probe keeps of one.
+// A response is what a probe keeps of an HTTP response.
 type response struct {
 	round   int
 	forgery *forgery // nil for a plain request
@@ -131,7 +131,7 @@ func parseResponse(method string, status int, h http.Header) response {
 		cached:     h.Get("Age") != "",
 	}
 	for name, values := range h {
-		r.cached = r.cached || strings.Contains(name, "Cache") && slices.ContainsFunc(values, isCacheHit)
+		r.cached = r.cached || strings.Contains(name, "Cache") && slices.ContainsFunc(values, cacheHit.MatchString)
 	}
 	control := strings.Join(h.Values("Cache-Control"), ",")
 	if onlyReads(method) && !unshared.MatchString(control) {
@@ -141,7 +141,6 @@ func parseResponse(method string, status int, h http.Header) response {
 	return r
 }
 
-func isCacheHit(value string) bool { return cacheHit.MatchString(value) }
 func onlyReads(method string) bool { return method == http.MethodGet || method == http.MethodHead }
 
 // parseLevels reads RateLimit and RateLimit-Policy, or else the older headers.

@@ -88,7 +88,8 @@ func (s *runningSite) take(key string, capacity int, now time.Time) (ok bool, le
 	if s.kind == "" || s.kind == "rate" {
 		each := float64(s.period) / float64(capacity)
 		b.debt, b.at = max(b.debt-float64(now.Sub(b.at))/each, 0), now
-		if ok = b.debt+float64(s.cost) <= float64(capacity); ok {
+		ok = b.debt+float64(s.cost) <= float64(capacity)
+		if ok {
 			b.debt += float64(s.cost)
 		}
 		return ok, max(int(float64(capacity)-b.debt), 0), time.Duration((b.debt - math.Ceil(b.debt) + 1) * each), time.Duration(b.debt * each)
@@ -101,7 +102,8 @@ func (s *runningSite) take(key string, capacity int, now time.Time) (ok bool, le
 	for len(b.hits) > 0 && b.hits[0].Before(since) {
 		b.hits = b.hits[1:]
 	}
-	if ok = (len(b.hits)+1)*s.cost <= capacity; ok {
+	ok = (len(b.hits)+1)*s.cost <= capacity
+	if ok {
 		b.hits = append(b.hits, now)
 	}
 	return ok, max(capacity-len(b.hits)*s.cost, 0), full, full
