@@ -102,6 +102,22 @@ func TestSettlingAtAnOlderNode(t *testing.T) {
 	})
 }
 
+func TestSettlingAnEstimateThatNoNodeReceived(t *testing.T) {
+	n := harness.Start(t, harness.Config{Nodes: 1, Limits: workerLimits}).Nodes()[0]
+	firstPort := harness.FreePorts(t, len(all))
+	each(t, all, func(t *testing.T, d *driver) {
+		c := connectForOutage(t, d, n, "allow", firstPort)
+		for _, op := range []string{"wait", "check"} {
+			var estimate reply
+			c.during(t, func() { estimate = c.call(op, joint(op, 32)) })
+			r := c.settle(estimate, "tokens", 4)
+			if got := c.lacking(t, n, op); r.Failure != "" || got != 4 {
+				t.Errorf("%s: %+v, and %d of the 4 used tokens are counted", op, r, got)
+			}
+		}
+	})
+}
+
 func TestPauseWithoutANode(t *testing.T) {
 	n := harness.Start(t, harness.Config{Nodes: 1, Limits: workerLimits}).Nodes()[0]
 	firstPort := harness.FreePorts(t, len(all))

@@ -34,6 +34,7 @@ type Answer struct {
 	canPause     bool
 	shadow       bool
 	hasLockout   bool
+	undelivered  bool   // no node has received the check, so nothing was counted
 	settled      uint32 // a bit for each limit of the check: see Client.Settle
 	kind         tokenringv1.Kind
 	results      *[]Answer // a pointer keeps Answer comparable

@@ -386,7 +386,8 @@ func (c *Client) fallBack(checks []Check, answers []Answer, o outcome) error {
 			return fmt.Errorf("ask tokenring: %w", c.troubles())
 		}
 		answers[at] = c.onFailure.answer(check)
-		if check.settles() && !slices.Contains(o.lost, at) {
+		answers[at].undelivered = !slices.Contains(o.lost, at)
+		if check.settles() && answers[at].undelivered {
 			c.postpone(c.deferSettlement(*check))
 		}
 	}

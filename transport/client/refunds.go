@@ -13,7 +13,8 @@ import (
 //
 // Settle marks the limit in a, and refuses to settle it again. Calls with the same answer must not run concurrently.
 //
-// A degraded check may or may not have been counted, so only usage beyond its cost is settled.
+// If no node has received the check, all that was used is charged. Any other degraded check may have been counted, so only
+// usage beyond its cost is settled.
 // Settle returns the answer to the charge or refund, or that of the limit in a if nothing is due.
 func (c *Client) Settle(ctx context.Context, check Check, a *Answer, limit string, used int64) (Answer, error) {
 	at := max(slices.Index(check.Limits, limit), 0)
@@ -32,6 +33,9 @@ func (c *Client) Settle(ctx context.Context, check Check, a *Answer, limit strin
 	}
 	a.settled |= 1 << at
 	part, due := parts[at], used-check.costAt(at)
+	if a.undelivered {
+		due = used
+	}
 	if due == 0 || due < 0 && !part.tookTokens() {
 		return part, nil
 	}
