@@ -58,8 +58,8 @@ example: build ## Starts the example application, with plans, a login and invoic
 TEST_BINARY := $(CURDIR)/bin/test/tokenring
 TEST = TEST_BINARY='$(TEST_BINARY)' go test -vet=off
 # The packages of -whole use the Docker engine, or download tools. The first ones in SYSTEM take longest.
-SIDE_BY_SIDE = TEST_BINARY='$(TEST_BINARY)' go run ./test/testrun $(TEST_JSON) -whole '/(compose|dist|released)$$' -alone 'Million|MemoryOfWaitingBatches'
-SYSTEM = ./test/compose ./test/nemesis ./test/dist $(shell go list ./test/... | grep -v /simulation)
+SIDE_BY_SIDE = TEST_BINARY='$(TEST_BINARY)' go run ./test/internal/testrun $(TEST_JSON) -whole '/(compose|dist|released)$$' -alone 'Million|MemoryOfWaitingBatches'
+SYSTEM = ./test/e2e/compose ./test/e2e/nemesis ./test/e2e/dist $(shell go list ./test/... | grep -vE '/simulation(/repeatable)?$$')
 # Go caches the results of the simulation and of unit tests while their code is unchanged, unless SEED is set, which may be
 # "fresh". The system tests and the simulation with the race detector always run, since they explore other schedules each time.
 CACHED = $(if $(SEED),-count=1)
@@ -73,8 +73,8 @@ test-binary:
 
 .PHONY: test-deps
 test-deps: ## Installs Redis, gateways, Prometheus, Redis clients and web frameworks for the tests, with the system's package manager
-	@test/deps.sh
-	@test/deps.sh clients
+	@test/scripts/deps.sh
+	@test/scripts/deps.sh clients
 
 # With RACE=1, the short simulation is left out: make test-long begins with the same seeds.
 .PHONY: test
@@ -94,21 +94,21 @@ test-unit:
 	@go test -vet=off $(TEST_JSON) $(CACHED) -short -p 3 -parallel 4 $(UNIT)
 
 test-race:
-	@go run ./test/race $(TEST_JSON) $(CACHED) -p 3 $(UNIT)
+	@go run ./test/internal/race $(TEST_JSON) $(CACHED) -p 3 $(UNIT)
 
 test-norace:
-	tests=$$(test/select.sh norace) && go test -vet=off $(TEST_JSON) $(CACHED) -p 1 $$tests
+	tests=$$(test/scripts/select.sh norace) && go test -vet=off $(TEST_JSON) $(CACHED) -p 1 $$tests
 
 test-system: test-binary
-	@$(SIDE_BY_SIDE) -short -skip "$$(test/select.sh only)" $(ARGS) $(SYSTEM)
+	@$(SIDE_BY_SIDE) -short -skip "$$(test/scripts/select.sh only)" $(ARGS) $(SYSTEM)
 
 # The namespaces of the tests have no network, so the first two commands download what the tests build. The second also
 # fills the build cache, so that no compiler takes the CPU from running nodes.
 test-system-long: test-binary
 	@echo "Building govulncheck and the earlier releases for the tests. The first time, this takes some minutes."
 	@go tool -modfile=test/tools/go.mod -n govulncheck >/dev/null
-	@$(TEST) -count=1 -timeout 20m -run TestReleasesBuild ./test/harness
-	@$(SIDE_BY_SIDE) -timeout 20m -run "$$(test/select.sh long)" $(ARGS) $(SYSTEM)
+	@$(TEST) -count=1 -timeout 20m -run TestReleasesBuild ./test/support/harness
+	@$(SIDE_BY_SIDE) -timeout 20m -run "$$(test/scripts/select.sh long)" $(ARGS) $(SYSTEM)
 
 test-simulation:
 	$(SIMULATE) -short
@@ -119,21 +119,21 @@ test-simulation-long:
 # The race detector makes each seed slow, so make chaos runs most of them.
 RACE_SEEDS = 2
 test-simulation-race:
-	SEED=1001 go run ./test/race $(TEST_JSON) -count=1 -timeout 2h -run 'Once|Broken' ./test/simulation -args -seeds $(RACE_SEEDS)
+	SEED=1001 go run ./test/internal/race $(TEST_JSON) -count=1 -timeout 2h -run 'Once|Broken' ./test/simulation -args -seeds $(RACE_SEEDS)
 
-# Of test/manual, only the tests of the example run.
-CURRENT_TESTS = $(shell sed -n 's/^func \(Test[[:alnum:]_]*\).*/\1/p' test/gateways/*.go test/clients/*.go test/manual/example*.go | paste -sd '|' -)
+# Of test/e2e/manual, only the tests of the example run.
+CURRENT_TESTS = $(shell sed -n 's/^func \(Test[[:alnum:]_]*\).*/\1/p' test/e2e/gateways/*.go test/e2e/clients/*.go test/e2e/manual/example*.go | paste -sd '|' -)
 
 .PHONY: test-current
 test-current: test-binary ## Tests the gateways, the clients and the example with Debian's newest versions, which it keeps in ~/.cache/tokenring; needs root
-	@test/current.sh install
+	@test/scripts/current.sh install
 	@go mod download
-	@test/current.sh run env $(SIDE_BY_SIDE) -run '^($(CURRENT_TESTS))$$' $(ARGS) ./test/gateways ./test/clients ./test/manual
+	@test/scripts/current.sh run env $(SIDE_BY_SIDE) -run '^($(CURRENT_TESTS))$$' $(ARGS) ./test/e2e/gateways ./test/e2e/clients ./test/e2e/manual
 
 .PHONY: upgrade
 upgrade: ## Tests rolling upgrades and rollbacks of each release under load, and enabling encryption
-	@test/deps.sh
-	RELEASES=all go test -count=1 -timeout 30m -v -run '^(TestUpgrade|TestSpellingsReachOlderNodes|TestKillWhileVersionsDiffer|Test.*BesideAnOldNode|TestSecuredWithoutAStop|TestReleased.*)$$' ./test ./test/clients ./test/events ./test/manual ./test/resp ./test/released ./cmd/tokenring/...
+	@test/scripts/deps.sh
+	RELEASES=all go test -count=1 -timeout 30m -v -run '^(TestUpgrade|TestSpellingsReachOlderNodes|TestKillWhileVersionsDiffer|Test.*BesideAnOldNode|TestSecuredWithoutAStop|TestReleased.*)$$' ./test/e2e/cluster ./test/e2e/clients ./test/e2e/events ./test/e2e/manual ./test/e2e/resp ./test/support/released ./cmd/tokenring/...
 
 .PHONY: reference
 reference: ## Generates docs/reference and docs/limits.schema.json from the code
@@ -141,13 +141,13 @@ reference: ## Generates docs/reference and docs/limits.schema.json from the code
 
 .PHONY: names
 names: ## Adds new flags, fields, routes and metrics to the lists of names that releases keep
-	NAMES=add go test -count=1 -run '^TestReleased(Program|Settings|Protocols|HTTP)$$' ./test ./test/released ./cmd/tokenring/...
+	NAMES=add go test -count=1 -run '^TestReleased(Program|Settings|Protocols|HTTP)$$' ./test/e2e/cluster ./test/support/released ./cmd/tokenring/...
 
 .PHONY: chaos
 chaos: ## Runs all randomized tests with fresh seeds and in their longest form: two hours; SEED=7 repeats one fault schedule
-	@test/deps.sh
+	@test/scripts/deps.sh
 ifdef SEED
-	CHAOS=full SEED=$(SEED) go test -count=1 -v -run TestNemesis ./test/nemesis
+	CHAOS=full SEED=$(SEED) go test -count=1 -v -run TestNemesis ./test/e2e/nemesis
 else
 	@CHAOS=full SEED=fresh $(PARTS) -jobs 1 chaos-unit chaos-simulation chaos-fuzz chaos-system
 endif
@@ -168,43 +168,43 @@ chaos-simulation:
 	CHAOS= $(MAKE) --no-print-directory test-simulation-race RACE_SEEDS=10
 
 chaos-fuzz:
-	FUZZTIME=3s test/fuzz.sh
+	FUZZTIME=3s test/scripts/fuzz.sh
 	FUZZED=1000000 go test -count=1 -timeout 20m -run TestFuzzedStream -v ./transport/peer
 
 # One at a time, since the manual quotes their measurements.
 chaos-system: test-binary
-	RELEASES=all $(TEST) -count=1 -p 1 -timeout 120m -v ./test ./test/harness ./test/admission ./test/linear ./test/nemesis
-	$(TEST) -count=1 -timeout 20m -v -run TestFloodInSmallContainers ./test/compose
+	RELEASES=all $(TEST) -count=1 -p 1 -timeout 120m -v ./test/e2e/cluster ./test/repository ./test/support/harness ./test/e2e/admission ./test/internal/linear ./test/e2e/nemesis
+	$(TEST) -count=1 -timeout 20m -v -run TestFloodInSmallContainers ./test/e2e/compose
 
 .PHONY: soak
 soak: build ## Runs load with joins, leaves and crashes for SOAK=1h, and checks for leaks
-	SOAK=$(or $(SOAK),1h) go test -count=1 -timeout 0 -run '^TestSoak$$' -v ./test
+	SOAK=$(or $(SOAK),1h) go test -count=1 -timeout 0 -run '^TestSoak$$' -v ./test/e2e/cluster
 
 .PHONY: fuzz
 fuzz: ## Runs all fuzz targets, FUZZTIME=30s each
-	@FUZZTIME=$(FUZZTIME) test/fuzz.sh $(ARGS)
+	@FUZZTIME=$(FUZZTIME) test/scripts/fuzz.sh $(ARGS)
 
 .PHONY: scale
 scale: ## Simulates a cluster of 500 nodes: four minutes of CPU time, 3 GB
-	CHAOS=full NODES=$(NODES) go test -count=1 -timeout 2h -v ./test/scale
+	CHAOS=full NODES=$(NODES) go test -count=1 -timeout 2h -v ./test/simulation/scale
 
 # In a module of its own, since helm and the types of Kubernetes bring a hundred others.
 .PHONY: kubernetes
 kubernetes: ## Checks the Helm chart, the manifests and the Envoy examples, without a cluster: two minutes
-	@test/deps.sh
-	cd test/kubernetes && MANIFEST=$(MANIFEST) GOTOOLCHAIN=auto go test -count=1 ./...
+	@test/scripts/deps.sh
+	cd test/e2e/kubernetes && MANIFEST=$(MANIFEST) GOTOOLCHAIN=auto go test -count=1 ./...
 
 # In a module of its own, since the library that drives the browser is large.
 .PHONY: page
 page: ## Tests the admin page in Chromium: two minutes; PICTURES=DIR keeps the screenshots
-	@test/deps.sh page
-	cd test/page && GOTOOLCHAIN=auto go test -count=1 ./...
+	@test/scripts/deps.sh page
+	cd test/e2e/page && GOTOOLCHAIN=auto go test -count=1 ./...
 
 .PHONY: model
 model: ## Checks a model of handover and claim with spin, in three minutes
-	@test/deps.sh model
-	@test/model/run.sh
-	@sha256sum test/model/ownership.pml test/model/run.sh >test/model/checked.sha256
+	@test/scripts/deps.sh model
+	@test/simulation/model/run.sh
+	@sha256sum test/simulation/model/ownership.pml test/simulation/model/run.sh >test/simulation/model/checked.sha256
 
 .PHONY: lint
 lint: ## Runs gofmt, vet and staticcheck, and checks licences and that builds are reproducible
@@ -212,17 +212,17 @@ lint: ## Runs gofmt, vet and staticcheck, and checks licences and that builds ar
 	go vet ./...
 	GOARCH=386 go vet ./transport/client ./transport/embedded
 	go tool -modfile=test/tools/go.mod staticcheck ./...
-	@test/licences.sh
-	@test/reproducible.sh
+	@test/scripts/licences.sh
+	@test/scripts/reproducible.sh
 
 .PHONY: lint-scripts
 lint-scripts: ## Runs eslint and tsc on the JavaScript, and flake8 and mypy on the Python
-	@test/deps.sh lint-scripts
-	@test/lint-scripts.sh
+	@test/scripts/deps.sh lint-scripts
+	@test/scripts/lint-scripts.sh
 
 .PHONY: vulncheck
 vulncheck: ## Looks for known vulnerabilities with govulncheck; fails if its database is unreachable
-	@test/vulncheck.sh
+	@test/scripts/vulncheck.sh
 
 .PHONY: bench
 bench: ## Runs the Go benchmarks, and reports the performance goals that need no network
@@ -231,17 +231,17 @@ bench: ## Runs the Go benchmarks, and reports the performance goals that need no
 
 .PHONY: profile
 profile: build ## Records a CPU profile under load, in bin/cpu.pprof: a minute
-	@test/profile.sh
+	@test/scripts/profile.sh
 
 .PHONY: compare
 compare: ## Measures against other limiters and draws docs/latency.svg, then runs make speed unless ARGS is set: 45 minutes
-	@test/deps.sh
+	@test/scripts/deps.sh
 	@test/compare/run.sh -out bin/compare.md -chart docs/latency.svg $(ARGS)
 	$(if $(ARGS),,@$(MAKE) --no-print-directory speed)
 
 .PHONY: speed
 speed: test-binary ## Runs the tests with their assertions of speed, which need an idle machine: two minutes
-	tests=$$(test/select.sh speed) && SPEED=1 $(TEST) -count=1 -p 1 -parallel 1 -timeout 20m -run "$$tests" ./test/...
+	tests=$$(test/scripts/select.sh speed) && SPEED=1 $(TEST) -count=1 -p 1 -parallel 1 -timeout 20m -run "$$tests" ./test/...
 
 .PHONY: proto
 proto: ## Generates the protobuf code

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/test/long"
-	"github.com/tokenring/tokenring/test/testseed"
+	"github.com/tokenring/tokenring/test/support/long"
+	"github.com/tokenring/tokenring/test/support/testseed"
 )
 
 const oneDay = 24 * time.Hour

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tokenring/tokenring/test/alloc"
+	"github.com/tokenring/tokenring/test/support/alloc"
 )
 
 var longPrefix = strings.Repeat("k", 1000)

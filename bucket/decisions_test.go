@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/test/decisions"
+	"github.com/tokenring/tokenring/test/support/decisions"
 )
 
 func TestDecisions(t *testing.T) {

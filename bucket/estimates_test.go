@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/test/alloc"
+	"github.com/tokenring/tokenring/test/support/alloc"
 )
 
 // An estimatedCall is open from its reservation to its end. If it is cancelled or rolled back, it uses nothing.

@@ -11,9 +11,9 @@ import (
 
 	"github.com/tokenring/tokenring/bucket/internal/algo"
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
-	"github.com/tokenring/tokenring/test/alloc"
-	"github.com/tokenring/tokenring/test/long"
-	"github.com/tokenring/tokenring/test/testseed"
+	"github.com/tokenring/tokenring/test/support/alloc"
+	"github.com/tokenring/tokenring/test/support/long"
+	"github.com/tokenring/tokenring/test/support/testseed"
 )
 
 // An owner is a store that has claimed a partition with one key.

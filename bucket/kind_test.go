@@ -12,8 +12,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tokenring/tokenring/bucket/internal/calendar"
-	"github.com/tokenring/tokenring/test/property"
-	"github.com/tokenring/tokenring/test/testseed"
+	"github.com/tokenring/tokenring/test/support/property"
+	"github.com/tokenring/tokenring/test/support/testseed"
 )
 
 // labelOf names the period in which a time lies, in plain words of the calendar. Later periods have higher names.

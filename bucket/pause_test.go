@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/test/alloc"
+	"github.com/tokenring/tokenring/test/support/alloc"
 )
 
 // A startLog has what one rate has granted, and judges it without a model of the bucket.

@@ -13,7 +13,7 @@ import (
 	"unsafe"
 
 	"github.com/tokenring/tokenring/bucket/internal/algo"
-	"github.com/tokenring/tokenring/test/testseed"
+	"github.com/tokenring/tokenring/test/support/testseed"
 )
 
 // mustLimit returns a limit, or ends the test if it cannot be represented.

@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tokenring/tokenring/test/alloc"
-	"github.com/tokenring/tokenring/test/testseed"
+	"github.com/tokenring/tokenring/test/support/alloc"
+	"github.com/tokenring/tokenring/test/support/testseed"
 )
 
 func TestRoles(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/test/alloc"
+	"github.com/tokenring/tokenring/test/support/alloc"
 )
 
 func windowOf(t *testing.T, hits int64, length time.Duration) bucket.Limit {

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"unicode"
 
-	"github.com/tokenring/tokenring/test/testneed"
+	"github.com/tokenring/tokenring/test/support/testneed"
 )
 
 func TestShellWordSurvivesAShell(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 	"github.com/tokenring/tokenring/node/ownership"
 	"github.com/tokenring/tokenring/node/protocol"
 	"github.com/tokenring/tokenring/ring"
-	"github.com/tokenring/tokenring/test/alloc"
+	"github.com/tokenring/tokenring/test/support/alloc"
 )
 
 const colocatedLimits = `

@@ -12,7 +12,7 @@ import (
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/ownership"
 	"github.com/tokenring/tokenring/ring"
-	"github.com/tokenring/tokenring/test/decisions"
+	"github.com/tokenring/tokenring/test/support/decisions"
 )
 
 func TestReceipts(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/node/limits"
-	"github.com/tokenring/tokenring/test/alloc"
+	"github.com/tokenring/tokenring/test/support/alloc"
 )
 
 // A key keeps its usage in a longer period, even if it is idle until its old limit would have forgotten it.

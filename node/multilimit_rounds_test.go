@@ -16,7 +16,7 @@ import (
 	"github.com/tokenring/tokenring/node/internal/demand"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/ring"
-	"github.com/tokenring/tokenring/test/testseed"
+	"github.com/tokenring/tokenring/test/support/testseed"
 )
 
 // roundTrip is that between two nodes of a mesh, on the clock of a synctest bubble.

@@ -15,7 +15,7 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/ring"
-	"github.com/tokenring/tokenring/test/alloc"
+	"github.com/tokenring/tokenring/test/support/alloc"
 )
 
 // A check that a limit in shadow mode denies is allowed, marked and counted, and takes no tokens.

@@ -12,7 +12,7 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/ring"
-	"github.com/tokenring/tokenring/test/property"
+	"github.com/tokenring/tokenring/test/support/property"
 )
 
 // A commandedNode has a limit api, which commands edit.

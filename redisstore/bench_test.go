@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/test/redistest"
+	"github.com/tokenring/tokenring/test/support/redistest"
 )
 
 func takes(b *testing.B) []bucket.Take {

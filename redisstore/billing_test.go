@@ -11,8 +11,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/test/decisions"
-	"github.com/tokenring/tokenring/test/redistest"
+	"github.com/tokenring/tokenring/test/support/decisions"
+	"github.com/tokenring/tokenring/test/support/redistest"
 )
 
 // date returns a day of the year of decisions.Start.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/tokenring/tokenring/test/redistest"
+	"github.com/tokenring/tokenring/test/support/redistest"
 )
 
 // onTestClock precedes a script, which then reads the time from the hash clock, and records in the sorted set expiry when

@@ -16,9 +16,9 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/test/certs"
-	"github.com/tokenring/tokenring/test/redistest"
-	"github.com/tokenring/tokenring/test/wait"
+	"github.com/tokenring/tokenring/test/support/certs"
+	"github.com/tokenring/tokenring/test/support/redistest"
+	"github.com/tokenring/tokenring/test/support/wait"
 )
 
 // A distant Redis answers one round trip within the timeout, but not the two or more of a new connection.

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/test/certs"
-	"github.com/tokenring/tokenring/test/redistest"
-	"github.com/tokenring/tokenring/test/testneed"
-	"github.com/tokenring/tokenring/test/wait"
+	"github.com/tokenring/tokenring/test/support/certs"
+	"github.com/tokenring/tokenring/test/support/redistest"
+	"github.com/tokenring/tokenring/test/support/testneed"
+	"github.com/tokenring/tokenring/test/support/wait"
 )
 
 func TestClusterWithUnknownEndpoints(t *testing.T) {

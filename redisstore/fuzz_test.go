@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/test/alloc"
+	"github.com/tokenring/tokenring/test/support/alloc"
 )
 
 // answering returns a connection to a fake server. The server answers a script with the given bytes and then

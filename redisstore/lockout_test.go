@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/test/decisions"
-	"github.com/tokenring/tokenring/test/redistest"
-	"github.com/tokenring/tokenring/test/wait"
+	"github.com/tokenring/tokenring/test/support/decisions"
+	"github.com/tokenring/tokenring/test/support/redistest"
+	"github.com/tokenring/tokenring/test/support/wait"
 )
 
 // lockingKinds are the kinds that can have a lockout. With fivePerHour, their tokens are back an hour after decisions.Start.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/test/decisions"
-	"github.com/tokenring/tokenring/test/redistest"
+	"github.com/tokenring/tokenring/test/support/decisions"
+	"github.com/tokenring/tokenring/test/support/redistest"
 )
 
 // A sale is an operation under a monthly quota, and the overage that the report shows after it.

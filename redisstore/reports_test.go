@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/test/decisions"
-	"github.com/tokenring/tokenring/test/redistest"
+	"github.com/tokenring/tokenring/test/support/decisions"
+	"github.com/tokenring/tokenring/test/support/redistest"
 )
 
 // A use is a check under the limit of the latest edit.

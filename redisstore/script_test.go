@@ -13,9 +13,9 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/test/decisions"
-	"github.com/tokenring/tokenring/test/redistest"
-	"github.com/tokenring/tokenring/test/testseed"
+	"github.com/tokenring/tokenring/test/support/decisions"
+	"github.com/tokenring/tokenring/test/support/redistest"
+	"github.com/tokenring/tokenring/test/support/testseed"
 )
 
 func TestSupports(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/test/redistest"
+	"github.com/tokenring/tokenring/test/support/redistest"
 )
 
 func TestHashSlotAgreesWithRedis(t *testing.T) {

@@ -97,7 +97,7 @@ func runSteps(t *testing.T, prefix string, steps []commandStep) {
 		var out, errs strings.Builder
 		code := run(t.Context(), strings.Fields(prefix+c.line), &out, &errs)
 		got := times.ReplaceAllString(strings.TrimSuffix(out.String(), "\n"), "THEN")
-		got, _, _ = strings.Cut(got, "\n\nrule:") // TestSupportExplainsADenial in test/events has the rest
+		got, _, _ = strings.Cut(got, "\n\nrule:") // TestSupportExplainsADenial in test/e2e/events has the rest
 		if code != c.code || got != c.out || !strings.Contains(errs.String(), c.errors) || c.errors == "" && errs.Len() > 0 {
 			t.Errorf("%s: exit code %d, errors %q, output\n%s\nexpected %d, %q and\n%s", c.line, code, &errs, got, c.code, c.errors, c.out)
 		}

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/tokenring/tokenring/test/harness"
+	"github.com/tokenring/tokenring/test/support/harness"
 )
 
 // SIGHUP reaches the nodes, and stops them only if the terminal was closed.

@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/cmd/tokenring/internal/localcluster"
-	"github.com/tokenring/tokenring/test/harness"
+	"github.com/tokenring/tokenring/test/support/harness"
 )
 
 // asChild is an environment variable. If it is set, the test binary runs as a fake node, or as the command

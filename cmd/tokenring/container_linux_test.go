@@ -18,8 +18,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
-	"github.com/tokenring/tokenring/test/testneed"
-	"github.com/tokenring/tokenring/test/wait"
+	"github.com/tokenring/tokenring/test/support/testneed"
+	"github.com/tokenring/tokenring/test/support/wait"
 )
 
 // patience is how long a busy machine may take for what must happen.

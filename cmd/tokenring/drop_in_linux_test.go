@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
-	"github.com/tokenring/tokenring/test/wait"
+	"github.com/tokenring/tokenring/test/support/wait"
 )
 
 // Each way to start the image runs the service that its variables ask for, and passes the image's health check.

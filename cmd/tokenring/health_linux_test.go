@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tokenring/tokenring/test/wait"
+	"github.com/tokenring/tokenring/test/support/wait"
 )
 
 // The settings are flags, so health knows as little of them as of a settings file.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/tokenring/tokenring/cmd/tokenring/internal/daemon"
 	"github.com/tokenring/tokenring/cmd/tokenring/internal/fixture"
-	"github.com/tokenring/tokenring/test/harness"
+	"github.com/tokenring/tokenring/test/support/harness"
 )
 
 var (

@@ -15,8 +15,8 @@ import (
 
 	"google.golang.org/grpc/grpclog"
 
-	"github.com/tokenring/tokenring/test/redistest"
-	"github.com/tokenring/tokenring/test/wait"
+	"github.com/tokenring/tokenring/test/support/redistest"
+	"github.com/tokenring/tokenring/test/support/wait"
 )
 
 // A logLine has the fields of a line in the JSON format that tests look at.

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/node/limits"
-	"github.com/tokenring/tokenring/test/alloc"
-	"github.com/tokenring/tokenring/test/wait"
+	"github.com/tokenring/tokenring/test/support/alloc"
+	"github.com/tokenring/tokenring/test/support/wait"
 )
 
 func TestMessagesSayExpected(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/tokenring/tokenring/node/limits"
-	"github.com/tokenring/tokenring/test/generated"
+	"github.com/tokenring/tokenring/test/support/generated"
 )
 
 var (

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/tokenring/tokenring/test/released"
+	"github.com/tokenring/tokenring/test/support/released"
 )
 
 // Scripts of users depend on the names of commands and flags, so these must stay.

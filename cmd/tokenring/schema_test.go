@@ -14,8 +14,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/tokenring/tokenring/node/limits"
-	"github.com/tokenring/tokenring/test/alloc"
-	"github.com/tokenring/tokenring/test/generated"
+	"github.com/tokenring/tokenring/test/support/alloc"
+	"github.com/tokenring/tokenring/test/support/generated"
 )
 
 const schemaFile = "../../docs/limits.schema.json"

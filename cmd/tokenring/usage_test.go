@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"github.com/tokenring/tokenring/node/usage"
-	"github.com/tokenring/tokenring/test/testseed"
+	"github.com/tokenring/tokenring/test/support/testseed"
 	"github.com/tokenring/tokenring/transport/admin"
 )
 

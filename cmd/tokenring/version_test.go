@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/mod/semver"
 
-	"github.com/tokenring/tokenring/test/released"
+	"github.com/tokenring/tokenring/test/support/released"
 )
 
 func TestVersionFlagIgnoresArguments(t *testing.T) {

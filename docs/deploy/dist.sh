@@ -101,7 +101,7 @@ client_source() { # directory
 
 clients() {
 	local number=${VERSION#v} python
-	python=$(wheel_builder) || { test/deps.sh wheel >&2 && python=$(wheel_builder); } || {
+	python=$(wheel_builder) || { test/scripts/deps.sh wheel >&2 && python=$(wheel_builder); } || {
 		echo "dist: the wheel needs python3 with setuptools 61 or later and wheel: install them" >&2
 		exit 1
 	}

@@ -36,7 +36,7 @@ install_with_pip() {
 
 install_with_the_system() {
 	echo "That failed. Installing them with the system's package manager"
-	test/deps.sh example >>"$out/install.log" 2>&1
+	test/scripts/deps.sh example >>"$out/install.log" 2>&1
 }
 
 prepare_python() {

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tokenring/tokenring/test/testseed"
+	"github.com/tokenring/tokenring/test/support/testseed"
 )
 
 // A harm is what has happened to a file.

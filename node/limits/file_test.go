@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
-	"github.com/tokenring/tokenring/test/alloc"
+	"github.com/tokenring/tokenring/test/support/alloc"
 )
 
 // documented is the limits file in the documentation.

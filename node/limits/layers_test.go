@@ -13,8 +13,8 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/protocol"
-	"github.com/tokenring/tokenring/test/alloc"
-	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/support/alloc"
+	"github.com/tokenring/tokenring/test/support/long"
 )
 
 const customersFile = `limits: [{name: api, quota: 1000/month, anchor_day: 1, plans: {pro: {quota: 5000/month}, max: {quota: 9000/month}},

@@ -15,8 +15,8 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/protocol"
-	"github.com/tokenring/tokenring/test/alloc"
-	"github.com/tokenring/tokenring/test/testseed"
+	"github.com/tokenring/tokenring/test/support/alloc"
+	"github.com/tokenring/tokenring/test/support/testseed"
 )
 
 // A testNode is a registry and the messages that it has sent.

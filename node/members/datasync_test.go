@@ -18,7 +18,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/tokenring/tokenring/node/limits"
-	"github.com/tokenring/tokenring/test/wait"
+	"github.com/tokenring/tokenring/test/support/wait"
 )
 
 // words is a fake of Shared, in which each message is a word.

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/tokenring/tokenring/test/wait"
+	"github.com/tokenring/tokenring/test/support/wait"
 )
 
 // keyOf returns a key that repeats one letter, in base64.

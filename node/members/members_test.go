@@ -15,9 +15,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tokenring/tokenring/test/harness"
-	"github.com/tokenring/tokenring/test/testseed"
-	"github.com/tokenring/tokenring/test/wait"
+	"github.com/tokenring/tokenring/test/support/harness"
+	"github.com/tokenring/tokenring/test/support/testseed"
+	"github.com/tokenring/tokenring/test/support/wait"
 )
 
 // probe is a Prober that finds the boots in it alive.

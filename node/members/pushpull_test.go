@@ -11,8 +11,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/tokenring/tokenring/test/harness"
-	"github.com/tokenring/tokenring/test/wait"
+	"github.com/tokenring/tokenring/test/support/harness"
+	"github.com/tokenring/tokenring/test/support/wait"
 )
 
 // addressOf returns a free gossip address on loopback, which another node can use again later.

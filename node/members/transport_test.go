@@ -10,7 +10,7 @@ import (
 	"testing/iotest"
 
 	"github.com/tokenring/tokenring/node/protocol"
-	"github.com/tokenring/tokenring/test/wait"
+	"github.com/tokenring/tokenring/test/support/wait"
 )
 
 // A message for one boot is read by no other one, also if its sender does not know that boot.

@@ -75,7 +75,7 @@
 //
 // # Verification
 //
-// test/model has a Promela model of the handover and the claim of one partition. For most combinations of two or three
+// test/simulation/model has a Promela model of the handover and the claim of one partition. For most combinations of two or three
 // events (a join, a leave, a crash, a broken stream), spin explores everything that three nodes can do. The model leaves
 // out replicas, network partitions, restarts, stalls and MinNodes. This package's tests simulate those with random
 // schedules.

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tokenring/tokenring/test/alloc"
-	"github.com/tokenring/tokenring/test/long"
-	"github.com/tokenring/tokenring/test/testseed"
+	"github.com/tokenring/tokenring/test/support/alloc"
+	"github.com/tokenring/tokenring/test/support/long"
+	"github.com/tokenring/tokenring/test/support/testseed"
 )
 
 var (

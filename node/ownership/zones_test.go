@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/tokenring/tokenring/ring"
-	"github.com/tokenring/tokenring/test/alloc"
+	"github.com/tokenring/tokenring/test/support/alloc"
 )
 
 func ringOwners(ids []string) []string {

@@ -14,7 +14,7 @@ import (
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/node/ownership"
 	"github.com/tokenring/tokenring/ring"
-	"github.com/tokenring/tokenring/test/wait"
+	"github.com/tokenring/tokenring/test/support/wait"
 )
 
 // A line connects two keepers in memory, in one direction.

@@ -10,7 +10,7 @@ import (
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/node/ownership"
 	"github.com/tokenring/tokenring/ring"
-	"github.com/tokenring/tokenring/test/wait"
+	"github.com/tokenring/tokenring/test/support/wait"
 )
 
 // A stash arrives in two parts, and the receiver becomes the holder between them. Both parts count.

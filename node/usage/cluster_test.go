@@ -14,7 +14,7 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/ring"
-	"github.com/tokenring/tokenring/test/testseed"
+	"github.com/tokenring/tokenring/test/support/testseed"
 )
 
 const monthly = "limits: [{name: api, quota: 100/month}, {name: other, quota: 100/month}]"

@@ -111,7 +111,7 @@ func (r *run) all(ctx context.Context, only, out string) error {
 		return errors.New("-rounds and -duration: want both above zero")
 	}
 	if len(r.releases) < 2 {
-		return errors.New("-releases: want the commits of test/released/commits, as run.sh passes them")
+		return errors.New("-releases: want the commits of test/support/released/commits, as run.sh passes them")
 	}
 	some, err := chosen(only)
 	if err != nil {

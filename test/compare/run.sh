@@ -21,7 +21,7 @@ cd "$top"
 flags=$(docs/deploy/flags.sh)
 go build $flags -o "$bin/tokenring" ./cmd/tokenring
 
-releases=($(awk '/^[^#]/ {print $1}' test/released/commits))
+releases=($(awk '/^[^#]/ {print $1}' test/support/released/commits))
 sources=$(mktemp -d)
 trap 'rm -rf "$sources"' EXIT
 build_release() { # commit

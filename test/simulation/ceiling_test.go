@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/node"
-	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/support/long"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/ownership"
-	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/support/long"
 )
 
 const (

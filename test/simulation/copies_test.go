@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/node/usage"
-	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/support/long"
 )
 
 // stopAndCopy stops some nodes together, and keeps copies of their directories for cluster.restore.

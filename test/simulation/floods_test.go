@@ -8,7 +8,7 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/usage"
-	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/support/long"
 )
 
 // Invented keys flood a cluster with --max-keys and --max-memory, while nodes fail and the period ends. The customers who were

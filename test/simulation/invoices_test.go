@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/node/usage"
-	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/support/long"
 )
 
 // The seeds of TestUsageCountsOnce rarely have a fault by itself. These tests have one, and know the verdict that it must get.

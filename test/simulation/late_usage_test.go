@@ -7,7 +7,7 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/usage"
-	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/support/long"
 )
 
 // oldDebt is the age from which a delivery is recorded, less the longest step between two calls of noteOldDebt.

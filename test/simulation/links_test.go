@@ -8,7 +8,7 @@ import (
 
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/ownership"
-	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/support/long"
 )
 
 // The targets for broken links, from docs/guarantees.md.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/node/limits"
-	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/support/long"
 )
 
 // TestWrongLimits audits I17 and I18 while an operator makes mistakes with a billed quota.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/node"
-	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/support/long"
 )
 
 // A promise bounds the time from a fault in a settled cluster until each node gets a decision for each partition.

@@ -12,9 +12,9 @@ import (
 	"time"
 	_ "unsafe" // for go:linkname
 
-	"github.com/tokenring/tokenring/test/long"
-	"github.com/tokenring/tokenring/test/testneed"
-	"github.com/tokenring/tokenring/test/testseed"
+	"github.com/tokenring/tokenring/test/support/long"
+	"github.com/tokenring/tokenring/test/support/testneed"
+	"github.com/tokenring/tokenring/test/support/testseed"
 )
 
 var seeds = flag.Uint64("seeds", 0, "the number of seeds, counting up from SEED; 0 for the default of each test")

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/support/long"
 )
 
 // A trialFault is what a trial injects into a settled cluster.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/node"
-	"github.com/tokenring/tokenring/test/long"
+	"github.com/tokenring/tokenring/test/support/long"
 )
 
 // A vendorLimit is a rate that a vendor enforces on the starts of calls.

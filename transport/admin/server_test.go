@@ -17,7 +17,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/tokenring/tokenring/test/certs"
+	"github.com/tokenring/tokenring/test/support/certs"
 	"github.com/tokenring/tokenring/transport/secure"
 )
 

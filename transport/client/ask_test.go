@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tokenring/tokenring/test/memnet"
-	"github.com/tokenring/tokenring/test/wait"
+	"github.com/tokenring/tokenring/test/support/memnet"
+	"github.com/tokenring/tokenring/test/support/wait"
 )
 
 // allow fails the test unless the named node answers.

@@ -19,7 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
-	"github.com/tokenring/tokenring/test/memnet"
+	"github.com/tokenring/tokenring/test/support/memnet"
 )
 
 // fakeNode chooses its answer by the name of the limit. It answers the checks of one message in reverse

@@ -18,7 +18,7 @@ import (
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/ring"
-	"github.com/tokenring/tokenring/test/memnet"
+	"github.com/tokenring/tokenring/test/support/memnet"
 	"github.com/tokenring/tokenring/transport/client"
 	"github.com/tokenring/tokenring/transport/grpcapi"
 	"github.com/tokenring/tokenring/transport/identity"

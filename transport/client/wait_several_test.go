@@ -16,7 +16,7 @@ import (
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/ownership"
 	"github.com/tokenring/tokenring/node/protocol"
-	"github.com/tokenring/tokenring/test/memnet"
+	"github.com/tokenring/tokenring/test/support/memnet"
 	"github.com/tokenring/tokenring/transport/client"
 	"github.com/tokenring/tokenring/transport/grpcapi"
 )

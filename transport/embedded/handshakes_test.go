@@ -19,9 +19,9 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
-	"github.com/tokenring/tokenring/test/certs"
-	"github.com/tokenring/tokenring/test/harness"
-	"github.com/tokenring/tokenring/test/wait"
+	"github.com/tokenring/tokenring/test/support/certs"
+	"github.com/tokenring/tokenring/test/support/harness"
+	"github.com/tokenring/tokenring/test/support/wait"
 	"github.com/tokenring/tokenring/transport/secure"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"github.com/tokenring/tokenring/node/limits"
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
-	"github.com/tokenring/tokenring/test/harness"
-	"github.com/tokenring/tokenring/test/wait"
+	"github.com/tokenring/tokenring/test/support/harness"
+	"github.com/tokenring/tokenring/test/support/wait"
 	"github.com/tokenring/tokenring/transport/embedded"
 )
 

@@ -19,9 +19,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/tokenring/tokenring/node/limits"
-	"github.com/tokenring/tokenring/test/alloc"
-	"github.com/tokenring/tokenring/test/long"
-	"github.com/tokenring/tokenring/test/testseed"
+	"github.com/tokenring/tokenring/test/support/alloc"
+	"github.com/tokenring/tokenring/test/support/long"
+	"github.com/tokenring/tokenring/test/support/testseed"
 	"github.com/tokenring/tokenring/transport/client"
 	"github.com/tokenring/tokenring/transport/embedded"
 )

@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tokenring/tokenring/test/certs"
+	"github.com/tokenring/tokenring/test/support/certs"
 	"github.com/tokenring/tokenring/transport/secure"
 )
 

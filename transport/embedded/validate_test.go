@@ -12,7 +12,7 @@ import (
 
 	"github.com/tokenring/tokenring/node/datadir"
 	"github.com/tokenring/tokenring/node/members"
-	"github.com/tokenring/tokenring/test/harness"
+	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/transport/embedded"
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/secure"

@@ -14,7 +14,7 @@ import (
 
 	"github.com/tokenring/tokenring/node"
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
-	"github.com/tokenring/tokenring/test/alloc"
+	"github.com/tokenring/tokenring/test/support/alloc"
 	"github.com/tokenring/tokenring/transport/identity"
 )
 

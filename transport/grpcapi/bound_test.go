@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
-	"github.com/tokenring/tokenring/test/wait"
+	"github.com/tokenring/tokenring/test/support/wait"
 	"github.com/tokenring/tokenring/transport/connlimit"
 )
 

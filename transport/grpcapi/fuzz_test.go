@@ -11,7 +11,7 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
-	"github.com/tokenring/tokenring/test/alloc"
+	"github.com/tokenring/tokenring/test/support/alloc"
 	"github.com/tokenring/tokenring/transport/codec"
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/internal/admission"

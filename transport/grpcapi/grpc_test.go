@@ -16,7 +16,7 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
-	"github.com/tokenring/tokenring/test/memnet"
+	"github.com/tokenring/tokenring/test/support/memnet"
 	"github.com/tokenring/tokenring/transport/identity"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tokenring/tokenring/test/testseed"
+	"github.com/tokenring/tokenring/test/support/testseed"
 )
 
 // All calls share one timer. Each must still end at its own time, in any order of time limits, answers and cancellations.

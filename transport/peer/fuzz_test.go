@@ -15,7 +15,7 @@ import (
 	"github.com/tokenring/tokenring/node/replication"
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 	"github.com/tokenring/tokenring/ring"
-	"github.com/tokenring/tokenring/test/alloc"
+	"github.com/tokenring/tokenring/test/support/alloc"
 	"github.com/tokenring/tokenring/transport/codec"
 	"github.com/tokenring/tokenring/transport/frame"
 )

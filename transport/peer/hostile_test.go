@@ -22,7 +22,7 @@ import (
 	"github.com/tokenring/tokenring/node/replication"
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 	"github.com/tokenring/tokenring/ring"
-	"github.com/tokenring/tokenring/test/testseed"
+	"github.com/tokenring/tokenring/test/support/testseed"
 	"github.com/tokenring/tokenring/transport/frame"
 )
 

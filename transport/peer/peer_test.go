@@ -16,7 +16,7 @@ import (
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/members"
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
-	"github.com/tokenring/tokenring/test/wait"
+	"github.com/tokenring/tokenring/test/support/wait"
 	"github.com/tokenring/tokenring/transport/frame"
 )
 

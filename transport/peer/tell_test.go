@@ -16,7 +16,7 @@ import (
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/node/ownership"
 	"github.com/tokenring/tokenring/node/replication"
-	"github.com/tokenring/tokenring/test/wait"
+	"github.com/tokenring/tokenring/test/support/wait"
 )
 
 // teller is a fake Teller. tell uses each stream, and gone gets the boots that have gone.

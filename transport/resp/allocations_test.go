@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/node"
-	"github.com/tokenring/tokenring/test/alloc"
+	"github.com/tokenring/tokenring/test/support/alloc"
 	"github.com/tokenring/tokenring/transport/identity"
 )
 

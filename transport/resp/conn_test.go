@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tokenring/tokenring/test/redistest"
+	"github.com/tokenring/tokenring/test/support/redistest"
 )
 
 // What is no command gets an error at once, behind the answers before it, and ends the connection.

@@ -10,7 +10,7 @@ import (
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/ring"
-	"github.com/tokenring/tokenring/test/redistest"
+	"github.com/tokenring/tokenring/test/support/redistest"
 	"github.com/tokenring/tokenring/transport/identity"
 )
 

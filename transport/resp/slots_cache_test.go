@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/tokenring/tokenring/ring"
-	"github.com/tokenring/tokenring/test/redistest"
+	"github.com/tokenring/tokenring/test/support/redistest"
 )
 
 var mapCommands = []string{"CLUSTER SLOTS", "CLUSTER SHARDS", "CLUSTER NODES"}

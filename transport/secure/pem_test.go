@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tokenring/tokenring/test/certs"
+	"github.com/tokenring/tokenring/test/support/certs"
 )
 
 // Every authority in a file counts, no matter how two files were joined.

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tokenring/tokenring/test/certs"
+	"github.com/tokenring/tokenring/test/support/certs"
 )
 
 func issue(t *testing.T, a *certs.Authority) [][]byte {

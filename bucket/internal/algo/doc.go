@@ -12,7 +12,7 @@
 //	sliding window  window.go      concurrent.go, leases.go
 //
 // All kinds share edit.go, lockout.go, unconfirmed.go, expiry.go, transfer.go and join.go, which do not know which kind a limit has. The scripts
-// in test/decisions show each kind by example.
+// in test/support/decisions show each kind by example.
 //
 // Leases live in their cell. A map beside the store's table would cost a second lookup and more memory, and every caller would
 // have to keep the two in step.

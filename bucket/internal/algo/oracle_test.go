@@ -11,9 +11,9 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tokenring/tokenring/bucket/internal/calendar"
-	"github.com/tokenring/tokenring/test/alloc"
-	"github.com/tokenring/tokenring/test/long"
-	"github.com/tokenring/tokenring/test/property"
+	"github.com/tokenring/tokenring/test/support/alloc"
+	"github.com/tokenring/tokenring/test/support/long"
+	"github.com/tokenring/tokenring/test/support/property"
 )
 
 // oracle is a simple bucket in rational numbers, to compare with. It counts tokens, not units.

@@ -7,7 +7,7 @@ import (
 	"unique"
 
 	"github.com/tokenring/tokenring/bucket/internal/calendar"
-	"github.com/tokenring/tokenring/test/testseed"
+	"github.com/tokenring/tokenring/test/support/testseed"
 )
 
 // gcra is the algorithm as its authors write it: all that it keeps is the time at which the bucket is full.

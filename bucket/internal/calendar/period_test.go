@@ -6,7 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/tokenring/tokenring/test/property"
+	"github.com/tokenring/tokenring/test/support/property"
 )
 
 func period(t testing.TB, text string) Period {

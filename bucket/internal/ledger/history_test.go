@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/tokenring/tokenring/test/property"
+	"github.com/tokenring/tokenring/test/support/property"
 )
 
 // This file generates the ledgers for the property tests. It plays random histories of one bucket on several nodes, and

@@ -6,7 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/tokenring/tokenring/test/property"
+	"github.com/tokenring/tokenring/test/support/property"
 )
 
 // Join is commutative and idempotent for all ledgers. It is associative unless a copy has discarded information:

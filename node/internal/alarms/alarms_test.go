@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tokenring/tokenring/test/testseed"
+	"github.com/tokenring/tokenring/test/support/testseed"
 )
 
 // All alarms share one timer. Each must still ring at its own time, unless it is stopped before.

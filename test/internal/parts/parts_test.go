@@ -7,8 +7,8 @@ import (
 	"testing"
 	"testing/fstest"
 
-	"github.com/tokenring/tokenring/test/long"
-	"github.com/tokenring/tokenring/test/testneed"
+	"github.com/tokenring/tokenring/test/support/long"
+	"github.com/tokenring/tokenring/test/support/testneed"
 )
 
 var project = fstest.MapFS{

@@ -16,7 +16,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/tokenring/tokenring/test/overlay"
+	"github.com/tokenring/tokenring/test/internal/overlay"
 )
 
 func main() {

@@ -1,6 +1,6 @@
 package main
 
-import "github.com/tokenring/tokenring/test/overlay"
+import "github.com/tokenring/tokenring/test/internal/overlay"
 
 // The patches assume one P, no garbage collection and one synctest bubble at a time. Function simulate in the test sees to that.
 var patches = []overlay.Patch{

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/tokenring/tokenring/node/limits"
-	"github.com/tokenring/tokenring/test/certs"
+	"github.com/tokenring/tokenring/test/support/certs"
 )
 
 // A field that describe lacks would be logged as a change whose old and new values are equal.

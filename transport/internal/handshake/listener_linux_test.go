@@ -9,9 +9,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/tokenring/tokenring/test/certs"
-	"github.com/tokenring/tokenring/test/harness"
-	"github.com/tokenring/tokenring/test/wait"
+	"github.com/tokenring/tokenring/test/support/certs"
+	"github.com/tokenring/tokenring/test/support/harness"
+	"github.com/tokenring/tokenring/test/support/wait"
 	"github.com/tokenring/tokenring/transport/internal/nonblock"
 )
 

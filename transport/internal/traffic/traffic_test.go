@@ -17,9 +17,9 @@ import (
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/members"
-	"github.com/tokenring/tokenring/test/alloc"
-	"github.com/tokenring/tokenring/test/long"
-	"github.com/tokenring/tokenring/test/testseed"
+	"github.com/tokenring/tokenring/test/support/alloc"
+	"github.com/tokenring/tokenring/test/support/long"
+	"github.com/tokenring/tokenring/test/support/testseed"
 	"github.com/tokenring/tokenring/transport/internal/survey"
 )
 

@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/tokenring/tokenring/node/datadir"
-	"github.com/tokenring/tokenring/test/harness"
-	"github.com/tokenring/tokenring/test/wait"
+	"github.com/tokenring/tokenring/test/support/harness"
+	"github.com/tokenring/tokenring/test/support/wait"
 )
 
 const threePerMonth = "limits: [{name: api, quota: 3/month}]\n"

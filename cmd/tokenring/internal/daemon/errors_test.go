@@ -6,7 +6,7 @@ import (
 
 	"github.com/tokenring/tokenring/node/limits"
 
-	"github.com/tokenring/tokenring/test/certs"
+	"github.com/tokenring/tokenring/test/support/certs"
 )
 
 // An invalid setting ends the start with an error of one line, which names the flag, the variable or the

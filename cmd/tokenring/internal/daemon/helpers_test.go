@@ -2,7 +2,7 @@ package daemon
 
 import (
 	"github.com/tokenring/tokenring/cmd/tokenring/internal/fixture"
-	"github.com/tokenring/tokenring/test/harness"
+	"github.com/tokenring/tokenring/test/support/harness"
 )
 
 var (

@@ -10,11 +10,11 @@ import (
 	"testing"
 
 	"github.com/tokenring/tokenring/node/datadir"
-	"github.com/tokenring/tokenring/test/alloc"
-	"github.com/tokenring/tokenring/test/certs"
-	"github.com/tokenring/tokenring/test/harness"
-	"github.com/tokenring/tokenring/test/long"
-	"github.com/tokenring/tokenring/test/wait"
+	"github.com/tokenring/tokenring/test/support/alloc"
+	"github.com/tokenring/tokenring/test/support/certs"
+	"github.com/tokenring/tokenring/test/support/harness"
+	"github.com/tokenring/tokenring/test/support/long"
+	"github.com/tokenring/tokenring/test/support/wait"
 )
 
 const (

@@ -14,8 +14,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/tokenring/tokenring/cmd/tokenring/internal/fixture"
-	"github.com/tokenring/tokenring/test/generated"
-	"github.com/tokenring/tokenring/test/testneed"
+	"github.com/tokenring/tokenring/test/support/generated"
+	"github.com/tokenring/tokenring/test/support/testneed"
 	"github.com/tokenring/tokenring/transport/embedded"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/node/limits"
-	"github.com/tokenring/tokenring/test/certs"
+	"github.com/tokenring/tokenring/test/support/certs"
 	"github.com/tokenring/tokenring/transport/embedded"
 )
 

@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tokenring/tokenring/test/certs"
-	"github.com/tokenring/tokenring/test/wait"
+	"github.com/tokenring/tokenring/test/support/certs"
+	"github.com/tokenring/tokenring/test/support/wait"
 	"github.com/tokenring/tokenring/transport/envoy/rules"
 )
 

@@ -3,7 +3,7 @@ package daemon
 import (
 	"testing"
 
-	"github.com/tokenring/tokenring/test/released"
+	"github.com/tokenring/tokenring/test/support/released"
 )
 
 // Deployments depend on the names of variables and settings, so these must stay.

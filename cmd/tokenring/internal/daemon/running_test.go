@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/tokenring/tokenring/test/harness"
-	"github.com/tokenring/tokenring/test/wait"
+	"github.com/tokenring/tokenring/test/support/harness"
+	"github.com/tokenring/tokenring/test/support/wait"
 )
 
 // A runningNode is a call of Serve in this process.

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tokenring/tokenring/test/testneed"
+	"github.com/tokenring/tokenring/test/support/testneed"
 )
 
 // environmentOf parses NAME=value pairs. Names lack the prefix OTEL_, and OTLP_ stands for EXPORTER_OTLP_.

@@ -1,0 +1,172 @@
+package cluster
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/tokenring/tokenring/test/internal/speed"
+	"github.com/tokenring/tokenring/test/support/harness"
+	"github.com/tokenring/tokenring/test/support/long"
+	"github.com/tokenring/tokenring/test/support/wait"
+)
+
+// Workers under a vendor's rate need one check per permit, use the rate and never exceed it, also while a node joins and
+// the key's owner leaves and returns.
+func TestWorkersKeepToARate(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	permits := vendorRate / 2 // after each change
+	if full {
+		permits = 10 * vendorRate
+	}
+	inBothBackends(t, func(t *testing.T, flags []string) {
+		c := harness.Start(t, harness.Config{Nodes: 3, Flags: flags, Limits: vendorLimits})
+		c.WaitSettled(false)
+		l := startWorkers(t, c.Nodes())
+		l.await(t, workers+permits)
+		proceed := func() {
+			c.WaitSettled(false)
+			l.ask(running(c)...)
+			l.await(t, permits)
+		}
+		c.Add().Start()
+		proceed()
+		owner := ownerOf(t, c, reservePermit)
+		l.ask(without(running(c), owner)...)
+		owner.Leave()
+		proceed()
+		owner.Restart()
+		proceed()
+
+		samples, owners := l.end(), map[string]bool{}
+		var longest int64
+		for _, s := range samples {
+			if s.err != nil || !s.answer.Allowed || s.answer.Degraded {
+				t.Fatalf("a check at %s got no permit from the bucket: %+v, %v", s.asked, s.answer, s.err)
+			}
+			longest, owners[s.answer.Node] = max(longest, s.answer.WaitMS), true
+		}
+		if len(owners) < 2 {
+			t.Errorf("only %v decided, expected the key to move", owners)
+		}
+		all := starts(samples, decided)
+		inASecond, excess := crowding(all, vendorRate)
+		first := slices.MinFunc(all, func(a, b start) int { return a.earliest.Compare(b.earliest) })
+		took := all[len(all)-1].latest.Sub(first.earliest)
+		used := float64(len(all)-1) / took.Seconds() / vendorRate
+		t.Logf("%d permits for %d checks in %v: %.2f%% of the rate, at most %d in a second, longest wait %d ms; %s",
+			len(all), len(samples), took.Round(time.Millisecond), 100*used, inASecond, longest, latencies(samples))
+		if inASecond > vendorRate+1 || excess > 0 {
+			t.Errorf("%d starts in a second, and %.2f more in some interval than the limit allows", inASecond, excess)
+		}
+		if used < 0.98 { // workers that get no CPU time leave permits unused
+			speed.Errorf(t, "%.2f%% of the rate, expected 98%%", 100*used)
+		}
+		// A handover prolongs the queue by its own duration. Reservations that count twice would double it.
+		fair := int64(1000 * workers / vendorRate)
+		if longest >= 2*fair {
+			t.Errorf("waits of up to %d ms, expected about %d ms", longest, fair)
+		} else if longest > fair+100 {
+			speed.Errorf(t, "waits of up to %d ms, expected about %d ms", longest, fair)
+		}
+	})
+}
+
+// The replica of a killed owner continues behind the pending reservations. It gives again only the slots that it had not
+// heard of. In Redis mode, a kill adds nothing.
+func TestWorkersWhenTheOwnerIsKilled(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	rounds := 1
+	if full {
+		rounds = 10
+	}
+	inBothBackends(t, func(t *testing.T, flags []string) {
+		inRedis := slices.Contains(flags, "redis")
+		c := harness.New(t, harness.Config{Nodes: 3, Flags: flags, Limits: vendorLimits})
+		for range rounds {
+			for _, n := range c.Nodes() {
+				if !n.Running() {
+					n.Start()
+				}
+			}
+			c.WaitSettled(!inRedis)
+			l, owner := startWorkers(t, c.Nodes()), ownerOf(t, c, reservePermit)
+			l.await(t, workers+vendorRate/2)
+			f := fall{victim: owner.ID, at: time.Now()}
+			if inRedis {
+				owner.Kill()
+			} else {
+				f = bringDown(t, owner, (*harness.Node).Kill)
+			}
+			l.ask(running(c)...)
+			l.await(t, vendorRate)
+			samples := l.end()
+			assessCallers(t, samples, []fall{f})
+			if inRedis {
+				assessStarts(t, samples, none)
+			} else {
+				assessStarts(t, samples, f.mayRepeatSlot)
+			}
+		}
+	})
+}
+
+// mayRepeatSlot reports whether a fall may cause one start too many because of this check. Either the replica has not
+// heard of its slot, or the check was resent and shares the last slot.
+func (f fall) mayRepeatSlot(s sample) bool { return f.mayForget(s) || f.open(s) }
+
+// assessStarts expects no denial, and the owners together to exceed the limit by at most one start for each check in doubt.
+func assessStarts(t *testing.T, samples []sample, inDoubt func(sample) bool) {
+	t.Helper()
+	bound := 0
+	for _, s := range samples {
+		if s.err == nil && !s.answer.Allowed {
+			t.Fatalf("a check at %s was denied: %+v", s.asked, s.answer)
+		}
+		if inDoubt(s) {
+			bound++
+		}
+	}
+	inASecond, excess := crowding(starts(samples, decided), vendorRate)
+	t.Logf("at most %d decided starts in a second, and %.2f above the limit, with %d checks in doubt", inASecond, excess, bound)
+	if excess > float64(bound) {
+		t.Errorf("%.2f starts more than the limit allows, expected at most %d", excess, bound)
+	}
+}
+
+// While the owner is silent, checks fail open, but each node paces its workers by its share of the rate.
+func TestWorkersWhenTheOwnerStalls(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	c := harness.Start(t, harness.Config{Nodes: 3, Hasty: true, Limits: vendorLimits})
+	c.WaitSettled(true)
+	owner := ownerOf(t, c, reservePermit)
+	others := without(c.Nodes(), owner)
+	l := startWorkers(t, others)
+	l.await(t, workers+vendorRate/2)
+	f := bringDown(t, owner, (*harness.Node).Stop)
+	wait.For(t, harness.Slow, "another node to take the key over", func() bool {
+		_, found := l.seen(0, func(s sample) bool { return s.err == nil && decided(s) && s.answer.Node != owner.ID })
+		return found
+	})
+	l.await(t, 2*vendorRate)
+	samples := l.end()
+	owner.Kill()
+	if i := slices.IndexFunc(samples, func(s sample) bool { return s.err != nil }); i >= 0 {
+		t.Errorf("a caller got %v", samples[i].err)
+	}
+	assessStarts(t, samples, f.mayRepeatSlot)
+	for _, n := range others {
+		degraded := starts(samples, func(s sample) bool { return s.asked == n.ID && s.answer.Degraded })
+		// The share grows from a third to a half when the owner is declared dead.
+		inASecond, excess := crowding(degraded, vendorRate/2)
+		t.Logf("%s gave %d degraded permits, at most %d in a second", n.ID, len(degraded), inASecond)
+		if len(degraded) == 0 || excess > 0 {
+			t.Errorf("%s gave %d degraded permits, %.2f more than its share, expected some within it", n.ID, len(degraded), excess)
+		}
+	}
+	inASecond, _ := crowding(starts(samples, func(sample) bool { return true }), vendorRate)
+	t.Logf("at most %d starts of both sorts in a second", inASecond)
+}

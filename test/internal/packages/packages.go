@@ -1,0 +1,135 @@
+// Package packages provides the Python and the Node.js package to tests, in a directory outside of the repository.
+package packages
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/tokenring/tokenring/test/internal/manual"
+	"github.com/tokenring/tokenring/test/support/repo"
+	"github.com/tokenring/tokenring/test/support/testneed"
+)
+
+// A Project is a directory whose programs can import tokenring.
+type Project struct {
+	Dir string
+	// Env has the variables to add for them. With it, python3 is an interpreter that has h11.
+	Env []string
+	// Python and Node are the paths of the interpreters.
+	Python, Node string
+}
+
+const debianModules = "/usr/share/nodejs"
+
+// Linked returns a project that uses the source of the packages. modules are further ones that Python needs.
+func Linked(tb testing.TB, dir string, modules ...string) Project {
+	tb.Helper()
+	return LinkedTo(tb, repo.Path(), dir, modules...)
+}
+
+// LinkedTo is Linked with the packages of another source tree.
+func LinkedTo(tb testing.TB, source, dir string, modules ...string) Project {
+	tb.Helper()
+	p := newProject(tb, dir, modules)
+	link(tb, filepath.Join(source, "transport/client/python/tokenring"), filepath.Join(dir, "site/tokenring"))
+	link(tb, filepath.Join(source, "transport/client/nodejs"), filepath.Join(dir, "node_modules/tokenring"))
+	return p
+}
+
+// Installed returns a project that has installed the packages with the manual's commands.
+func Installed(tb testing.TB, dir string, modules ...string) Project {
+	tb.Helper()
+	p := WithClone(tb, dir, modules...)
+	p.Shell(tb, InstallCommand(tb, "pip install")+InstallCommand(tb, "npm install"))
+	return p
+}
+
+// WithClone returns an empty project with a virtual environment. $CLONE has a copy of the clients' source, and pip and npm
+// call no registry.
+func WithClone(tb testing.TB, dir string, modules ...string) Project {
+	tb.Helper()
+	p, clone := newProject(tb, dir, append(modules, "pip", "wheel")), tb.TempDir()
+	testneed.Program(tb, "npm")
+	if err := os.CopyFS(filepath.Join(clone, "transport/client"), os.DirFS(repo.Path("transport/client"))); err != nil {
+		tb.Fatal(err)
+	}
+	p.Shell(tb, "python3 -m venv --system-site-packages --without-pip venv; echo {} >package.json")
+	p.Python = filepath.Join(dir, "venv/bin/python3")
+	p.Env = append(p.Env, pathWith(p.Python), "CLONE="+clone, "npm_config_offline=true", "npm_config_audit=false", "npm_config_cache="+tb.TempDir())
+	return p
+}
+
+// InstallCommand returns the command in the clients' guide that begins with a text.
+func InstallCommand(tb testing.TB, start string) string {
+	tb.Helper()
+	return manual.Command(tb, repo.Path("docs/clients.md"), start)
+}
+
+// NeedExpress ends the test unless Debian's Express is installed.
+func NeedExpress(tb testing.TB) {
+	tb.Helper()
+	if _, err := os.Stat(filepath.Join(debianModules, "express")); err != nil {
+		testneed.Missing(tb, "node-express")
+	}
+}
+
+// Command returns a command that runs in the project, and ends with the test.
+func (p Project) Command(tb testing.TB, name string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(tb.Context(), name, args...)
+	cmd.Dir, cmd.Env = p.Dir, append(os.Environ(), p.Env...)
+	return cmd
+}
+
+// Shell runs a script in the project, and returns its standard output.
+func (p Project) Shell(tb testing.TB, script string) string {
+	tb.Helper()
+	const offlinePip = `pip() { python3 -m pip "$@" --no-index --no-deps --no-build-isolation --no-cache-dir; }; `
+	var stderr strings.Builder
+	cmd := p.Command(tb, "sh", "-ec", offlinePip+script)
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		tb.Fatalf("%s: %v\n%s%s", script, err, out, &stderr)
+	}
+	return string(out)
+}
+
+func pathWith(program string) string {
+	return "PATH=" + filepath.Dir(program) + string(os.PathListSeparator) + os.Getenv("PATH")
+}
+
+func newProject(tb testing.TB, dir string, modules []string) Project {
+	tb.Helper()
+	p := Project{Dir: dir, Python: python(tb, append(modules, "h11")), Node: testneed.Program(tb, "node")}
+	p.Env = []string{
+		pathWith(p.Python),
+		"PYTHONPATH=" + filepath.Join(dir, "site"), "PYTHONDONTWRITEBYTECODE=1", "NODE_PATH=" + debianModules,
+	}
+	return p
+}
+
+// python returns an interpreter that has the modules. The one on the path may not see the system's packages.
+func python(tb testing.TB, modules []string) string {
+	tb.Helper()
+	const script = "import importlib.util, sys; assert all(map(importlib.util.find_spec, sys.argv[1:])); print(sys.executable, end='')"
+	for _, name := range []string{"/usr/bin/python3", "python3"} {
+		if path, err := exec.Command(name, append([]string{"-c", script}, modules...)...).Output(); err == nil {
+			return string(path)
+		}
+	}
+	testneed.Missing(tb, "python3 with %s", strings.Join(modules, ", "))
+	return ""
+}
+
+func link(tb testing.TB, target, name string) {
+	tb.Helper()
+	if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
+		tb.Fatal(err)
+	}
+	if err := os.Symlink(target, name); err != nil {
+		tb.Fatal(err)
+	}
+}
