@@ -5,7 +5,7 @@ import "github.com/tokenring/tokenring/node/ownership"
 // An advisor logs when this node stops or resumes deciding because of Config.MinNodes. The keeper's lock guards it.
 type advisor struct {
 	config        *Config
-	machine       *ownership.Machine // only read
+	machine       *ownership.Machine // the advisor only reads it
 	belowMinNodes bool               // the state that was last logged
 }
 

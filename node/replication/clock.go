@@ -6,20 +6,20 @@ import (
 	"github.com/tokenring/tokenring/node/ownership"
 )
 
-// An idle node spends most of its processor time on waking up. So its clocks slow down when nothing goes on:
-// the machine ticks more rarely, and nothing wakes up to send changes while there are none.
+// An idle node spends most of its CPU time on waking up. So the state machine ticks less often while it has no events,
+// and the flush loop sleeps until a bucket changes.
 
 const (
-	tickEvery   = 20 * time.Millisecond
-	restingTick = 100 * time.Millisecond // a fifth of MaxGap
-	// The machine rests so long after the last event. All that it waits for without an event is shorter.
-	restAfter = 5 * time.Second
+	tickEvery     = 20 * time.Millisecond
+	idleTickEvery = 100 * time.Millisecond // a fifth of MaxGap, so that an idle node does not seem to have stalled
+	// idleAfter is how long after the last event the ticks slow down. The state machine's own timeouts are shorter.
+	idleAfter = 5 * time.Second
 )
 
-// runClock ticks the machine until Close.
-func (k *Keeper) runClock() {
+// tickLoop ticks the state machine until Close.
+func (k *Keeper) tickLoop() {
 	for {
-		timer := time.NewTimer(k.pause())
+		timer := time.NewTimer(k.nextTickDelay())
 		select {
 		case <-k.stop:
 			timer.Stop()
@@ -35,22 +35,22 @@ func (k *Keeper) runClock() {
 	}
 }
 
-// pause returns the time until the next tick.
-func (k *Keeper) pause() time.Duration {
+// nextTickDelay decides whether the node is idle, and returns the time until the next tick.
+func (k *Keeper) nextTickDelay() time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.resting = !k.machine.Busy() && k.now()-k.stirred > restAfter
-	if k.resting {
-		return restingTick
+	k.idle = !k.machine.Busy() && k.now()-k.lastEventAt > idleAfter
+	if k.idle {
+		return idleTickEvery
 	}
 	return tickEvery
 }
 
-// wake ends the rest of the machine's clock. The lock is held.
+// wake records activity, so that an idle node returns to the short tick interval. The keeper's lock must be held.
 func (k *Keeper) wake() {
-	k.stirred = k.now()
-	if k.resting {
-		k.resting = false
+	k.lastEventAt = k.now()
+	if k.idle {
+		k.idle = false
 		select {
 		case k.woken <- struct{}{}:
 		default:
@@ -58,29 +58,29 @@ func (k *Keeper) wake() {
 	}
 }
 
-// tick lets the machine know what time it is.
+// tick runs the periodic work: the state machine's timers, clock comparison, logging and this node's gap status.
 func (k *Keeper) tick() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.carryOut(func() []ownership.Effect {
+	k.advance(func() []ownership.Effect {
 		k.ownershipLog.flushIfQuiet()
 		k.advisor.advise()
 		k.buckets.ExpectSurplus(k.machine.InSmallZone())
-		k.daytime.tick(k.machine.Nodes(), k.accountant.quotas.hasHadBuckets)
+		k.clockSync.tick(k.machine.Nodes(), k.accountant.quotas.hasHadBuckets)
 		k.accountant.recordClockJump()
 		effects := k.machine.Tick(k.now())
-		sendsHeartbeats := len(effects) > 0 && onlyBeats(effects)
+		sendsHeartbeats := len(effects) > 0 && onlyHeartbeats(effects)
 		if sendsHeartbeats || k.accountant.isStatusDue() {
 			k.accountant.updateStatus()
 		}
-		if !onlyBeats(effects) {
+		if !onlyHeartbeats(effects) {
 			k.wake()
 		}
 		return effects
 	})
 }
 
-func onlyBeats(effects []ownership.Effect) bool {
+func onlyHeartbeats(effects []ownership.Effect) bool {
 	for _, e := range effects {
 		if s, ok := e.(ownership.Send); !ok || s.Message != (ownership.Beat{}) {
 			return false
@@ -89,18 +89,18 @@ func onlyBeats(effects []ownership.Effect) bool {
 	return true
 }
 
-// remind has changes sent to replicas every copyEvery, until Close.
-func (k *Keeper) remind() {
+// flushLoop makes the outboxes send changed buckets to their replicas, at most once per flushEvery, until Close.
+func (k *Keeper) flushLoop() {
 	for k.buckets.AwaitChange(k.stop) {
 		select {
 		case <-k.stop:
 			return
-		case <-time.After(copyEvery):
+		case <-time.After(flushEvery):
 		}
 		k.mu.Lock()
-		for _, box := range k.boxes {
-			box.due, box.lined = true, 0
-			box.poke()
+		for _, box := range k.outboxes {
+			box.flushDue, box.switchedSize = true, 0
+			box.notify()
 		}
 		k.mu.Unlock()
 	}

@@ -13,24 +13,28 @@ import (
 // This file keeps the clock of the store at the time of the cluster: see package clocks.
 
 const (
-	clockWindow  = 10 * time.Second // in which the fastest message of a peer counts
+	clockWindow  = 10 * time.Second // a peer's clock is estimated from its least delayed message in the last two such windows
 	compareEvery = time.Second
-	// holdAlone is how long a node that has lost all peers ignores a jump of its own clock. It may be cut off, not the last one.
-	holdAlone = 10 * time.Minute
-	// refutedFor is how long after a start a clock that is behind the time on disk yields to any other. It may have been corrected.
+	// holdoverFor is how long a node that has lost all peers ignores a jump of its system clock, since the others may
+	// still be running behind a network partition.
+	holdoverFor = 10 * time.Minute
+	// refutedFor is how long after a start any peer's clock is preferred to a system clock that is behind the time
+	// saved on disk. The distrust ends because the saved time may have been the wrong one.
 	refutedFor = 10 * time.Minute
-	// continuesWithin is how far after the time on disk the machine's clock may be, and still count as the same clock.
-	continuesWithin = 24 * time.Hour
+	// maxPlausibleDowntime is how far the system clock may be ahead of the time saved on disk, and still be trusted as
+	// the clock by which the saved usage was counted.
+	maxPlausibleDowntime = 24 * time.Hour
 )
 
-// daytime compares the clocks of the nodes. The keeper's lock guards it. Its durations count from the start of the keeper.
+// A clockSync compares the wall clocks of the nodes, and sets the store's clock to the time that they agree on. The
+// keeper's lock guards it. Its timestamps are monotonic times since the keeper was created.
 //
 // The clock of the store has three states:
 //
 //	provisional  it runs on from the time on disk, until the first comparison or the first decision
-//	direct       it is the machine's clock, as long as this node has met no other
+//	direct       it is the system clock, as long as this node has met no other
 //	held         it runs by the monotonic clock from one comparison to the next, so a jump takes effect only if others share it
-type daytime struct {
+type clockSync struct {
 	clock  *bucket.Clock
 	now    func() time.Duration
 	log    *slog.Logger
@@ -38,198 +42,203 @@ type daytime struct {
 
 	provisional bool
 	trust       clocks.Trust
-	peers       map[uint64]*peerClock // by boot
-	saved       time.Duration         // the time on disk, as a clocks.Reading; 0 without one
-	compared    time.Duration         // when compare last ran
-	lastPeer    time.Duration         // when it last had a peer, or 0
-	machine     time.Duration         // the machine's clock then, as a clocks.Reading
-	wrong       bool                  // that clock does not count
-	hasUsage    bool                  // as of the last tick
+	peers       map[uint64]*peerClock // by boot ID
+	saved       time.Duration         // the time saved on disk, as a result of offsetOf; 0 if there is none
+	comparedAt  time.Duration         // when compare last ran
+	lastPeerAt  time.Duration         // when compare last had a peer, or 0
+	system      time.Duration         // the offset of the system clock at lastPeerAt
+	isSkewed    bool                  // the system clock disagrees with the cluster's time
+	hasUsage    bool                  // this node has owned buckets, as of the last tick
 	overruled   bool                  // see wasOverruled
 }
 
-// A peerClock is what the messages of a node say of its clock.
+// A peerClock estimates a peer's clock from the timestamps of its messages.
 type peerClock struct {
-	// The readings of its machine's clock in this window and the one before. Messages take time to arrive, so the
-	// largest is the best.
+	// The largest offsets of the peer's system clock in this clockWindow and the previous one. Network delay only
+	// lowers an offset, so the largest is the most accurate.
 	current, previous time.Duration
-	turned            time.Duration
+	windowStart       time.Duration
 	correction        time.Duration
 	trust             clocks.Trust
 }
 
 func (p *peerClock) reading() clocks.Reading {
-	machine := max(p.current, p.previous)
-	return clocks.Reading{Machine: machine, Corrected: machine - p.correction, Trust: p.trust}
+	system := max(p.current, p.previous)
+	return clocks.Reading{Machine: system, Corrected: system - p.correction, Trust: p.trust}
 }
 
-func newDaytime(c Config, now func() time.Duration) *daytime {
-	d := &daytime{clock: c.Buckets.Clock(), now: now, log: c.Logger, peers: map[uint64]*peerClock{}}
-	d.behind = prometheus.NewGauge(prometheus.GaugeOpts{
+func newClockSync(c Config, now func() time.Duration) *clockSync {
+	cs := &clockSync{clock: c.Buckets.Clock(), now: now, log: c.Logger, peers: map[uint64]*peerClock{}}
+	cs.behind = prometheus.NewGauge(prometheus.GaugeOpts{
 		Name: "tokenring_clock_behind_seconds",
 		Help: "How far the clock of this machine is behind the cluster's time. Quotas use the cluster's time if the two differ by more than 10 s.",
 	})
-	c.Metrics.MustRegister(d.behind)
-	return d
+	c.Metrics.MustRegister(cs.behind)
+	return cs
 }
 
-// read returns a time as package clocks compares it.
-func (d *daytime) read(t time.Time) time.Duration { return time.Duration(t.UnixNano()) - d.now() }
+// offsetOf returns a wall-clock time minus the keeper's monotonic time. The offset of a steady clock is constant, so
+// readings from different moments can be compared.
+func (cs *clockSync) offsetOf(t time.Time) time.Duration {
+	return time.Duration(t.UnixNano()) - cs.now()
+}
 
 // date returns the best guess of the present time, in Unix nanoseconds.
-func (d *daytime) date() int64 {
-	if d.provisional {
-		return d.clock.Machine().UnixNano()
+func (cs *clockSync) date() int64 {
+	if cs.provisional {
+		return cs.clock.Machine().UnixNano()
 	}
-	return d.clock.Now().UnixNano()
+	return cs.clock.Now().UnixNano()
 }
 
 // resume lets the store's clock run on from the time at which its buckets were saved. So a wrong machine clock cannot expire those
 // buckets before this node has compared clocks.
-func (d *daytime) resume(saved int64) {
-	if saved == 0 || d.provisional && saved < d.clock.Now().UnixNano() { // a snapshot overlaps with the log
+func (cs *clockSync) resume(saved int64) {
+	if saved == 0 || cs.provisional && saved < cs.clock.Now().UnixNano() { // a snapshot overlaps with the log
 		return
 	}
-	d.provisional = true
-	d.clock.Set(time.Unix(0, saved))
-	d.saved = d.read(time.Unix(0, saved))
-	d.trust = d.trustInMachine()
-	if downtime := d.clock.Machine().Sub(time.Unix(0, saved)); -clocks.Tolerance <= downtime && downtime <= continuesWithin {
-		d.trust = clocks.InUse
+	cs.provisional = true
+	cs.clock.Set(time.Unix(0, saved))
+	cs.saved = cs.offsetOf(time.Unix(0, saved))
+	cs.trust = cs.trustInSystemClock()
+	if downtime := cs.clock.Machine().Sub(time.Unix(0, saved)); -clocks.Tolerance <= downtime && downtime <= maxPlausibleDowntime {
+		cs.trust = clocks.InUse
 	}
 }
 
-// trustInMachine ranks the machine's clock, as long as nothing has proven it.
-func (d *daytime) trustInMachine() clocks.Trust {
-	isBehindDisk := d.saved != 0 && d.read(d.clock.Machine()) < d.saved-clocks.Tolerance
-	if isBehindDisk && d.now() < refutedFor {
+// trustInSystemClock ranks a system clock that neither peers nor counted usage have confirmed yet.
+func (cs *clockSync) trustInSystemClock() clocks.Trust {
+	isBehindDisk := cs.saved != 0 && cs.offsetOf(cs.clock.Machine()) < cs.saved-clocks.Tolerance
+	if isBehindDisk && cs.now() < refutedFor {
 		return clocks.Refuted
 	}
 	return clocks.Unproven
 }
 
-// settle ends the provisional time, since this node is about to decide. If it has met no peer, only its own clock is left.
-func (d *daytime) settle() {
-	if d.provisional {
-		d.provisional = false
-		d.clock.Correct(0)
+// endProvisional switches the store from the time saved on disk to the system clock, unless a comparison with a peer
+// has set it already. Call it before the store's buckets are used.
+func (cs *clockSync) endProvisional() {
+	if cs.provisional {
+		cs.provisional = false
+		cs.clock.Correct(0)
 	}
 }
 
-// stamp tells another node the time.
-func (d *daytime) stamp(n *Note) {
-	n.Clock, n.Trust = d.clock.Machine().UnixNano(), uint8(d.trust)
-	if ahead := time.Duration(n.Clock - d.date()); !clocks.Agree(ahead, 0) {
+// stamp adds this node's clock readings to an outgoing message.
+func (cs *clockSync) stamp(n *Note) {
+	n.Clock, n.Trust = cs.clock.Machine().UnixNano(), uint8(cs.trust)
+	if ahead := time.Duration(n.Clock - cs.date()); !clocks.Agree(ahead, 0) {
 		n.Correction = ahead
 	}
-	if !d.provisional {
-		n.Latest = d.clock.Latest()
+	if !cs.provisional {
+		n.Latest = cs.clock.Latest()
 	}
 }
 
-// receive takes the time from a message of another node, before anything else in it is used.
-func (d *daytime) receive(boot uint64, n *Note, nodes int) {
-	if n.Clock == 0 { // an older node, whose buckets need some time too
-		d.settle()
+// receive records the clock readings in a peer's message. Call it before using the message's buckets, which a wrong
+// clock could expire.
+func (cs *clockSync) receive(boot uint64, n *Note, nodes int) {
+	if n.Clock == 0 { // an older release sends no time, so its buckets are dated by the local system clock
+		cs.endProvisional()
 		return
 	}
-	now := d.now()
-	machine, peer := time.Duration(n.Clock)-now, d.peers[boot]
-	isNew := peer == nil || !clocks.Agree(machine, peer.current)
+	now := cs.now()
+	system, peer := time.Duration(n.Clock)-now, cs.peers[boot]
+	isNew := peer == nil || !clocks.Agree(system, peer.current)
 	switch {
 	case isNew:
-		peer = &peerClock{current: machine, previous: machine, turned: now}
-		d.peers[boot] = peer
-	case now-peer.turned >= clockWindow:
-		peer.previous, peer.current = peer.current, machine
-		peer.turned = now
+		peer = &peerClock{current: system, previous: system, windowStart: now}
+		cs.peers[boot] = peer
+	case now-peer.windowStart >= clockWindow:
+		peer.previous, peer.current = peer.current, system
+		peer.windowStart = now
 	default:
-		peer.current = max(peer.current, machine)
+		peer.current = max(peer.current, system)
 	}
 	peer.correction, peer.trust = n.Correction, clocks.Trust(n.Trust)
 	if isNew {
-		d.compare(nodes)
+		cs.compare(nodes)
 	}
-	// A period that a wrong clock has begun must not end the present one here.
-	if n.Latest > d.clock.Latest() && clocks.Agree(peer.reading().Corrected, d.read(d.clock.Now())) {
-		d.clock.Heard(n.Latest)
+	// Adopt the peer's latest quota period only if our clocks agree, or a wrong clock would end the current period here.
+	if n.Latest > cs.clock.Latest() && clocks.Agree(peer.reading().Corrected, cs.offsetOf(cs.clock.Now())) {
+		cs.clock.Heard(n.Latest)
 	}
 }
 
 // tick compares the clocks, if it is time to. hasUsage says that this node has owned buckets.
-func (d *daytime) tick(nodes int, hasUsage bool) {
-	d.hasUsage = hasUsage
-	if d.trust == clocks.Refuted {
-		d.trust = d.trustInMachine()
+func (cs *clockSync) tick(nodes int, hasUsage bool) {
+	cs.hasUsage = hasUsage
+	if cs.trust == clocks.Refuted {
+		cs.trust = cs.trustInSystemClock()
 	}
-	if hasUsage && d.trust == clocks.Unproven {
-		d.trust = clocks.InUse
+	if hasUsage && cs.trust == clocks.Unproven {
+		cs.trust = clocks.InUse
 	}
-	if d.now()-d.compared < compareEvery || d.provisional {
+	if cs.now()-cs.comparedAt < compareEvery || cs.provisional {
 		return
 	}
-	d.compare(nodes)
-	if d.clock.Forget() {
-		d.log.Warn("a wrong clock had started quota periods more than a day in the future. Their usage now counts in the current periods")
+	cs.compare(nodes)
+	if cs.clock.Forget() {
+		cs.log.Warn("a wrong clock had started quota periods more than a day in the future. Their usage now counts in the current periods")
 	}
 }
 
-// compare sets the clock of the store to the time of a cluster of so many nodes.
-func (d *daytime) compare(nodes int) {
-	d.compared = d.now()
-	machine, before := d.read(d.clock.Machine()), d.read(d.clock.Now())
-	if len(d.peers) == 0 && !d.holdsAlone(machine) {
-		d.lastPeer = 0
-		d.clock.Correct(0)
-		d.report(0)
+// compare sets the store's clock to the cluster's time. nodes is the size of the cluster.
+func (cs *clockSync) compare(nodes int) {
+	cs.comparedAt = cs.now()
+	system, before := cs.offsetOf(cs.clock.Machine()), cs.offsetOf(cs.clock.Now())
+	if len(cs.peers) == 0 && !cs.isInHoldover(system) {
+		cs.lastPeerAt = 0
+		cs.clock.Correct(0)
+		cs.recordSkew(0)
 		return
 	}
-	isFirst := d.lastPeer == 0
-	own := clocks.Reading{Machine: machine, Corrected: before, Trust: d.trust}
+	isFirst := cs.lastPeerAt == 0
+	own := clocks.Reading{Machine: system, Corrected: before, Trust: cs.trust}
 	if isFirst {
-		own.Corrected = machine
+		own.Corrected = system
 	}
-	if !d.trust.IsProven() {
-		own.Corrected, own.Trust = machine, d.trustInMachine()
+	if !cs.trust.IsProven() {
+		own.Corrected, own.Trust = system, cs.trustInSystemClock()
 	}
 	var peers []clocks.Reading
-	for _, p := range d.peers {
+	for _, p := range cs.peers {
 		peers = append(peers, p.reading())
 	}
 	if len(peers) > 0 {
-		d.lastPeer, d.machine = max(d.compared, 1), machine
+		cs.lastPeerAt, cs.system = max(cs.comparedAt, 1), system
 	}
 	agreed, trust := clocks.Choose(own, peers, nodes)
-	wasGuess := d.hasUsage && d.trust != clocks.Confirmed
-	d.overruled = d.overruled || wasGuess && !clocks.Agree(before, agreed)
-	d.provisional, d.trust = false, trust
-	d.report(machine - agreed)
-	if !d.wrong {
-		agreed = machine
+	wasGuess := cs.hasUsage && cs.trust != clocks.Confirmed
+	cs.overruled = cs.overruled || wasGuess && !clocks.Agree(before, agreed)
+	cs.provisional, cs.trust = false, trust
+	cs.recordSkew(system - agreed)
+	if !cs.isSkewed {
+		agreed = system
 	}
-	if isFirst || (agreed-before).Abs() > time.Millisecond { // less is the noise of reading two clocks
-		d.clock.Set(time.Unix(0, int64(agreed+d.now())))
+	if isFirst || (agreed-before).Abs() > time.Millisecond { // a smaller difference is measurement noise
+		cs.clock.Set(time.Unix(0, int64(agreed+cs.now())))
 	}
 	if clocks.Outvoted(before, agreed, peers) {
-		d.clock.Rewind()
+		cs.clock.Rewind()
 	}
 }
 
 // wasOverruled reports whether, since the last call, other nodes have shown that this one has counted usage by a wrong time.
-func (d *daytime) wasOverruled() bool {
-	overruled := d.overruled
-	d.overruled = false
+func (cs *clockSync) wasOverruled() bool {
+	overruled := cs.overruled
+	cs.overruled = false
 	return overruled
 }
 
-// holdsAlone reports whether a node without peers stays with the time that it had with them, given its machine's clock. In the end it
-// follows a jump of that, which may be a correction.
-func (d *daytime) holdsAlone(machine time.Duration) bool {
-	return d.lastPeer != 0 && (d.now()-d.lastPeer <= holdAlone || clocks.Agree(machine, d.machine))
+// isInHoldover reports whether a node that has lost its peers keeps the time that it agreed on with them. If its system
+// clock has jumped since, it does so only for holdoverFor, because the jump may be a correction.
+func (cs *clockSync) isInHoldover(system time.Duration) bool {
+	return cs.lastPeerAt != 0 && (cs.now()-cs.lastPeerAt <= holdoverFor || clocks.Agree(system, cs.system))
 }
 
-// report publishes how far the machine's clock is ahead.
-func (d *daytime) report(ahead time.Duration) {
-	d.behind.Set(-ahead.Seconds())
-	d.wrong = !clocks.Agree(ahead, 0)
+// recordSkew records how far the system clock is ahead of the cluster's time, and updates the metric.
+func (cs *clockSync) recordSkew(ahead time.Duration) {
+	cs.behind.Set(-ahead.Seconds())
+	cs.isSkewed = !clocks.Agree(ahead, 0)
 }

@@ -30,7 +30,7 @@ func newTimed(boot uint64, ahead time.Duration) *timed {
 }
 
 func (n *timed) stamped(note Note) Note {
-	n.daytime.stamp(&note)
+	n.clockSync.stamp(&note)
 	return note
 }
 
@@ -49,10 +49,10 @@ func converse(d time.Duration, nodes ...*timed) {
 		for _, from := range nodes {
 			for _, to := range nodes {
 				if to != from {
-					to.daytime.receive(from.config.Boot, new(from.stamped(Note{})), len(nodes))
+					to.clockSync.receive(from.config.Boot, new(from.stamped(Note{})), len(nodes))
 				}
 			}
-			from.daytime.tick(len(nodes), true)
+			from.clockSync.tick(len(nodes), true)
 		}
 	}
 }
@@ -112,9 +112,9 @@ func TestClocksOfTheCluster(t *testing.T) {
 					time.Sleep(time.Second)
 					for i, ahead := range c.others {
 						late := time.Duration(i*(second%3)) * time.Millisecond // some messages take longer
-						n.daytime.receive(uint64(i+1), &Note{Clock: time.Now().Add(ahead - late).UnixNano()}, nodes)
+						n.clockSync.receive(uint64(i+1), &Note{Clock: time.Now().Add(ahead - late).UnixNano()}, nodes)
 					}
-					n.daytime.tick(nodes, false)
+					n.clockSync.tick(nodes, false)
 				}
 				n.expect(t, "in the end", c.counts)
 			})
@@ -129,7 +129,7 @@ func TestANewcomerDoesNotMoveTheTime(t *testing.T) {
 				nodes, newcomer := runningCluster(size), newTimed(9, ahead)
 				newcomer.buckets.Clock().Heard(time.Now().Add(ahead).UnixNano())
 				first := newcomer.stamped(Note{})
-				nodes[0].daytime.receive(9, &first, len(nodes))
+				nodes[0].clockSync.receive(9, &first, len(nodes))
 				nodes[0].expect(t, "after the first message", 0)
 				nodes = append(nodes, newcomer)
 				converse(time.Minute, nodes...)
@@ -151,7 +151,7 @@ func TestAPeriodOfAWrongClockDoesNotSpread(t *testing.T) {
 			n, other := runningCluster(2)[0], newTimed(9, ahead)
 			begin := time.Now().Add(ahead).UnixNano()
 			other.buckets.Clock().Heard(begin)
-			n.daytime.receive(9, new(other.stamped(Note{})), 3)
+			n.clockSync.receive(9, new(other.stamped(Note{})), 3)
 			if got := n.buckets.Clock().Latest() == begin; got != spreads {
 				t.Errorf("the period of a clock that is %v ahead spreads: %t", ahead, got)
 			}
@@ -162,10 +162,10 @@ func TestAPeriodOfAWrongClockDoesNotSpread(t *testing.T) {
 func TestClocksAreComparedBeforeBucketsAreAccepted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		owner, n := runningCluster(1)[0], newTimed(9, year)
-		h := &hearing{boot: 1, ignored: map[int]bool{}}
-		n.deal(h, owner.stamped(Note{Message: ownership.Hello{Members: []ownership.Member{{ID: "b", Boot: 1}}}}))
-		pass := Chunk{Kind: Copied, Epoch: ownership.Epoch{Counter: 8, Boot: 1}, Start: true, End: true, States: usedToday(t)}
-		n.deal(h, owner.stamped(Note{Chunks: []Chunk{pass}}))
+		from := &inbound{boot: 1, ignored: map[int]bool{}}
+		n.handleMessage(from, owner.stamped(Note{Message: ownership.Hello{Members: []ownership.Member{{ID: "b", Boot: 1}}}}))
+		fullSync := Chunk{Kind: Copied, Epoch: ownership.Epoch{Counter: 8, Boot: 1}, Start: true, End: true, States: usedToday(t)}
+		n.handleMessage(from, owner.stamped(Note{Chunks: []Chunk{fullSync}}))
 		n.expectUsedToday(t, "after a pass")
 	})
 }
@@ -179,7 +179,7 @@ func TestBucketsFromDiskDoNotExpireBeforeClocksAreCompared(t *testing.T) {
 			n.expect(t, "while it reads its disk", 0)
 			n.Await(datadir.Head{Now: saved})
 			time.Sleep(time.Minute)
-			n.daytime.tick(1, false)
+			n.clockSync.tick(1, false)
 			n.expect(t, "before the comparison", 0)
 			n.expectUsedToday(t, "before the comparison")
 			converse(time.Minute, peer, n)
@@ -239,9 +239,9 @@ func TestANodeWithoutPeersFollowsAJumpInTheEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := runningCluster(2)
 		n := nodes[0]
-		n.forgetHearing(&hearing{boot: nodes[1].config.Boot})
+		n.removeInbound(&inbound{boot: nodes[1].config.Boot})
 		n.ahead = time.Hour
-		converse(holdAlone-time.Second, n)
+		converse(holdoverFor-time.Second, n)
 		n.expect(t, "while it may be cut off", 0)
 		converse(2*time.Second, n)
 		n.expect(t, "after that", time.Hour)
@@ -268,17 +268,17 @@ func TestClockBehindItsDiskYields(t *testing.T) {
 	begin := time.Now()
 	clock := bucket.NewClock(func() time.Time { return time.Now().Add(-48 * time.Hour) })
 	config := Config{Buckets: bucket.New(bucket.Config{Clock: clock}), Metrics: prometheus.NewRegistry(), Logger: slog.New(slog.DiscardHandler)}
-	d := newDaytime(config, func() time.Duration { return time.Since(begin) })
-	d.resume(begin.UnixNano())
-	d.settle()
-	d.tick(1, true)
+	cs := newClockSync(config, func() time.Duration { return time.Since(begin) })
+	cs.resume(begin.UnixNano())
+	cs.endProvisional()
+	cs.tick(1, true)
 
-	d.receive(2, &Note{Clock: time.Now().UnixNano(), Trust: uint8(clocks.Unproven)}, 2)
-	d.compare(2)
+	cs.receive(2, &Note{Clock: time.Now().UnixNano(), Trust: uint8(clocks.Unproven)}, 2)
+	cs.compare(2)
 	if behind := time.Since(clock.Now()); behind > time.Hour {
 		t.Errorf("the time that counts is %v behind", behind)
 	}
-	if !d.wasOverruled() || d.wasOverruled() {
+	if !cs.wasOverruled() || cs.wasOverruled() {
 		t.Error("the leap is not reported exactly once")
 	}
 }

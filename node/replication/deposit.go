@@ -13,23 +13,23 @@ import (
 // debtListener lets the Keeper embed a debts.Listener as an unexported field.
 type debtListener = debts.Listener
 
-// recordDelivery is the Keeper's debts.Listener.
+// recordDelivery tells the gap register that a node has received billed usage that this node had owed for up to age.
 func (k *Keeper) recordDelivery(receiver uint64, age time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.accountant.register.Delivered(receiver, age)
 }
 
-// Stash keeps charges, refunds and releases that no owner can apply now. They are applied to the stash, as on one more side of a
-// network partition. So they are dated, saved and delivered like any other usage, and count once when they are merged. It returns
-// the positions of those for which there was no room.
+// Stash keeps charges, refunds and releases that no owner can apply now. It applies them to the stash, the store of
+// buckets that await merging, so they are saved, delivered and counted once like usage from the other side of a network
+// partition. It returns the indexes of the takes for which there was no room.
 func (k *Keeper) Stash(takes []bucket.Take) (refused []int) {
-	const atOnce = 256 // the machine must go on ticking
-	for first := 0; first < len(takes); first += atOnce {
+	const batchSize = 256 // the lock is released between batches, so that ticks can run
+	for first := 0; first < len(takes); first += batchSize {
 		k.mu.Lock()
-		k.daytime.settle()
+		k.clockSync.endProvisional()
 		touched := map[int]bool{}
-		for i := first; i < min(first+atOnce, len(takes)); i++ {
+		for i := first; i < min(first+batchSize, len(takes)); i++ {
 			if k.stash.Record(&takes[i]) {
 				touched[takes[i].Partition] = true
 			} else {
@@ -40,8 +40,8 @@ func (k *Keeper) Stash(takes []bucket.Take) (refused []int) {
 			k.older.diverged[i] = true
 			k.eventLocked(func() []ownership.Effect { return k.machine.Stashed(i) })
 			if k.leaving {
-				for _, box := range k.boxes { // a paused partition has merged them, and the goodbye must not overtake its changes
-					k.pushTail(box, i)
+				for _, box := range k.outboxes { // if they were merged locally, replicas must get the changes before the goodbye
+					k.flushPartition(box, i)
 				}
 			}
 		}
@@ -68,7 +68,7 @@ func (k *Keeper) Redrain(ctx context.Context) {
 	k.mu.Unlock()
 	select {
 	case <-drained:
-		_ = k.Deposit(ctx, nil) // Stranded says what is left
+		_ = k.Deposit(ctx, nil) // the caller learns from Stranded what was not delivered
 	default:
 	}
 }

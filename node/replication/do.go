@@ -4,8 +4,8 @@ import (
 	"github.com/tokenring/tokenring/node/ownership"
 )
 
-// do carries out the effects of an event, in their order. The lock is held.
-func (k *Keeper) do(effects []ownership.Effect) {
+// applyEffects carries out the actions that the state machine has returned, in order. The keeper's lock must be held.
+func (k *Keeper) applyEffects(effects []ownership.Effect) {
 	for _, e := range effects {
 		switch e := e.(type) {
 		case ownership.Send:
@@ -14,10 +14,10 @@ func (k *Keeper) do(effects []ownership.Effect) {
 			k.setRole(e)
 		case ownership.Route:
 			k.routes.set(e)
-			k.moved = true
+			k.routingChanged = true
 		case ownership.StartReplica:
 			k.replicas[e.Partition][e.Index] = &replica{
-				partition: e.Partition, index: e.Index, to: e.To, epoch: e.Epoch, start: e.Whole, passing: e.Whole,
+				partition: e.Partition, index: e.Index, to: e.To, epoch: e.Epoch, startsSync: e.Whole, syncing: e.Whole,
 			}
 			k.buckets.Track(e.Partition, e.Index, e.Whole)
 		case ownership.StopReplica:
@@ -31,10 +31,10 @@ func (k *Keeper) do(effects []ownership.Effect) {
 			k.stashFrom(e.Partition, k.buckets)
 		case ownership.Retire:
 			k.markStash(e.Partition)
-			k.join(e.Partition, k.buckets, k.stash)
+			k.mergePartition(e.Partition, k.buckets, k.stash)
 		case ownership.MergeStash:
 			k.accountant.markExposed()
-			k.join(e.Partition, k.stash, k.buckets)
+			k.mergePartition(e.Partition, k.stash, k.buckets)
 			k.markStash(e.Partition)
 		case ownership.Unstash:
 			k.stash.Forget(e.Partition)
@@ -47,28 +47,28 @@ func (k *Keeper) do(effects []ownership.Effect) {
 		case ownership.RecallFrom:
 			k.recallFrom(e.Boot)
 		case ownership.Cut:
-			if h := k.hearings[e.From]; h != nil {
-				h.end()
+			if from := k.inbounds[e.From]; from != nil {
+				from.end()
 			}
 		case ownership.Reset:
-			k.reset()
+			k.closeStreams()
 		case ownership.Dial:
-			k.poke()
+			k.notifyState()
 		case ownership.Activate:
 			k.active = true
-			k.poke()
+			k.notifyState()
 		}
 	}
 }
 
-// setRole gives a partition of the store its role.
+// setRole makes a partition of the store decide checks, make them wait, or act as a replica.
 func (k *Keeper) setRole(e ownership.SetRole) {
 	i := e.Partition
-	k.daytime.settle()
-	k.moved, k.inPass[i] = true, false
-	if since := k.frozen[i]; since != 0 {
+	k.clockSync.endProvisional()
+	k.routingChanged, k.syncing[i] = true, false
+	if since := k.frozenAt[i]; since != 0 {
 		k.metrics.freezes.Observe((k.now() - since).Seconds())
-		k.frozen[i] = 0
+		k.frozenAt[i] = 0
 	}
 	switch e.Role {
 	case ownership.Holds:
@@ -76,7 +76,7 @@ func (k *Keeper) setRole(e ownership.SetRole) {
 		k.buckets.Hold(i)
 	case ownership.Frozen:
 		k.buckets.Freeze(i)
-		k.frozen[i] = k.now()
+		k.frozenAt[i] = k.now()
 	case ownership.Paused:
 		k.buckets.Freeze(i)
 	default:
@@ -86,45 +86,45 @@ func (k *Keeper) setRole(e ownership.SetRole) {
 	k.ownershipLog.record(e)
 }
 
-// reset ends all streams.
-func (k *Keeper) reset() {
-	for _, h := range k.hearings {
-		h.end()
+// closeStreams closes all streams to and from other nodes.
+func (k *Keeper) closeStreams() {
+	for _, from := range k.inbounds {
+		from.end()
 	}
-	for _, box := range k.boxes {
+	for _, box := range k.outboxes {
 		box.stream.End()
 	}
 }
 
-// send puts a message into an outbox. Before a handover, it puts the last changes of its partitions there.
+// send queues a message of the state machine. A handover is preceded by the unsent changes of its partitions.
 func (k *Keeper) send(e ownership.Send) {
-	box := k.boxes[e.To]
+	box := k.outboxes[e.To]
 	if box == nil {
-		return // the stream has just ended, and the machine is about to be told
+		return // the stream has just closed, which the state machine is about to learn
 	}
 	if h, ok := e.Message.(ownership.Handover); ok {
 		for _, part := range h.Parts {
-			k.pushTail(box, part.Partition)
+			k.flushPartition(box, part.Partition)
 		}
 	}
-	box.push(parcel{note: Note{Message: e.Message}})
+	box.push(envelope{note: Note{Message: e.Message}})
 }
 
-// pushTail puts everything that a replica lacks into an outbox.
-func (k *Keeper) pushTail(box *outbox, partition int) {
-	k.pushSteps(box)
+// flushPartition queues all changes that the peer's replica of a partition lacks, followed by the partition's writer ID.
+func (k *Keeper) flushPartition(box *outbox, partition int) {
+	k.flushJournal(box)
 	for _, r := range k.replicas[partition] {
 		if r == nil || r.to != box.boot {
 			continue
 		}
 		for more := true; more; {
-			var p parcel
-			k.addChanges(&p, r, noteStates)
-			more = !p.last().End
+			var env envelope
+			k.addChanges(&env, r, maxBuckets)
+			more = !env.lastChunk().End
 			if !more {
-				k.addWriter(&p, r)
+				k.addWriter(&env, r)
 			}
-			box.push(p)
+			box.push(env)
 		}
 	}
 }

@@ -21,8 +21,8 @@ const (
 	statusEvery = 250 * time.Millisecond
 	// exposedFor is how long usage that was merged into a partition, or was still undelivered, counts as unreplicated.
 	exposedFor = 2 * statusEvery
-	// compactAfter is how long no node must have been expected to bring missing usage before the store may compact its
-	// ledgers, the usage counters that a quota keeps for each former owner.
+	// compactAfter is how long the cluster must have had no undelivered usage before the store may compact its ledgers,
+	// the usage counters that a quota keeps for each former owner.
 	compactAfter = 5 * time.Second
 )
 
@@ -43,10 +43,10 @@ type gapAccountant struct {
 	// The parts of the node that it uses. New sets them, and they do not change.
 	lock          sync.Locker // the keeper's lock
 	now           func() time.Duration
-	daytime       *daytime
+	clockSync     *clockSync
 	cluster       clusterState
 	inventory     *inventory
-	older         *older
+	older         *olderNodes
 	buckets       *bucket.Store
 	currentLimits func() *limits.Set       // Config.Limits; may be nil
 	unbilled      func() []bucket.Omission // Config.Unbilled; may be nil
@@ -65,7 +65,7 @@ type gapAccountant struct {
 	// finalStatus is set during a full cluster stop, once no node takes checks, if all usage of this node has replicas
 	// then. It is reported from then on, so that the replicas still count when their streams close.
 	finalStatus *gaps.Status
-	// dropped has the last dropped debts that were recorded for each cause. The key is the omission without its dates.
+	// dropped has, for each cause, the last gap that recordDropped has recorded. The key is the omission without its dates.
 	dropped map[bucket.Omission]bucket.Omission
 }
 
@@ -173,7 +173,7 @@ func (a *gapAccountant) addDebts(s *gaps.Status) {
 	if a.unbilled == nil {
 		return
 	}
-	now := a.daytime.date()
+	now := a.clockSync.date()
 	correction := now - time.Now().UnixNano() // debts are dated by the local clock, and gaps by the cluster's time
 	for _, o := range a.unbilled() {
 		if wasDropped := o.To != 0; wasDropped {
@@ -230,8 +230,8 @@ func (a *gapAccountant) ownersToSpare() int {
 
 // recordClockJump records a gap for each quota whose period has changed because the clock has jumped.
 func (a *gapAccountant) recordClockJump() {
-	overruled := a.daytime.wasOverruled() // this clears the flag, so it comes before any return
-	if !a.quotas.hasHadBuckets || a.daytime.provisional {
+	overruled := a.clockSync.wasOverruled() // this clears the flag, so it comes before any return
+	if !a.quotas.hasHadBuckets || a.clockSync.provisional {
 		return
 	}
 	earlier, later, jumped := a.register.Leap(overruled)
@@ -241,7 +241,7 @@ func (a *gapAccountant) recordClockJump() {
 	set := a.quotas.limits
 	for name := range set.Names() {
 		if usage.PeriodEnds(set, name, time.Unix(0, earlier), time.Unix(0, later)) {
-			a.quotas.recordNotKept(name, a.daytime.date())
+			a.quotas.recordNotKept(name, a.clockSync.date())
 		}
 	}
 }

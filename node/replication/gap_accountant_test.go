@@ -49,10 +49,10 @@ func TestOwnerIsPendingAfterAStall(t *testing.T) {
 			}
 		}
 		expect("before the stall", false)
-		k.do(k.machine.Stopped(k.now()))
+		k.applyEffects(k.machine.Stopped(k.now()))
 		expect("after the stall", true)
 		time.Sleep(time.Second)
-		k.do(k.machine.Tick(k.now()))
+		k.applyEffects(k.machine.Tick(k.now()))
 		expect("after it has resumed", false)
 	})
 }

@@ -26,15 +26,15 @@ type SharedGaps = gaps.Shared
 // NewSharedGaps returns the SharedGaps of a node that starts now. boot is the number of this incarnation of the node.
 func NewSharedGaps(id string, boot uint64) *SharedGaps { return gaps.NewShared(id, boot, time.Now) }
 
-// The record of the terms under which quotas have counted usage. It connects the parts of a node, and its methods are not
-// meant for other programs.
+// These types record the definitions under which each quota has counted usage, so that an edit that loses billed usage
+// is detected. They connect the parts of a node, and are not meant for other programs.
 type (
 	BillingBook      = billing.Book
 	BillingHooks     = billing.Hooks
 	BillingHistories = billing.Histories
 )
 
-// Billing returns the record of the terms under which quotas have counted usage.
+// Billing returns the record of the definitions under which quotas have counted usage.
 func (k *Keeper) Billing() *BillingBook { return k.accountant.quotas.book }
 
 // Checked implements node.Witness.

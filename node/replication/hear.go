@@ -7,16 +7,16 @@ import (
 	"github.com/tokenring/tokenring/node/ownership"
 )
 
-// A hearing is an open stream from another node.
-type hearing struct {
-	boot    uint64
-	number  uint64                // of this stream, among all that this node has heard
-	lost    []int                 // replicas that the last note has found out of order
-	ignored map[int]bool          // partitions of which a chunk was ignored since the last pass began
-	writers map[int]bucket.Writer // by partition, for the handovers that follow
-	notes   chan received
-	over    chan struct{} // closed when the stream was cut, or Hear has returned
-	cut     bool          // nothing that was read from it counts any more; guarded by the keeper's lock
+// An inbound is the state of an open stream from another node.
+type inbound struct {
+	boot      uint64
+	id        uint64                // unique among this node's inbound streams
+	outOfSync []int                 // partitions whose journal steps could not be applied, for the next acknowledgement
+	ignored   map[int]bool          // partitions of which a chunk was ignored since their last full sync began
+	writers   map[int]bucket.Writer // by partition, the writer IDs that the peer has sent ahead of its handovers
+	messages  chan received
+	done      chan struct{} // closed when the stream was cut, or Hear has returned
+	cut       bool          // messages that were read but not yet handled are dropped; guarded by the keeper's lock
 }
 
 type received struct {
@@ -26,68 +26,67 @@ type received struct {
 
 var errCut = errors.New("this node cut the stream, and takes nothing from its sender until a new hello")
 
-// end cuts a stream. The keeper's lock is held.
-func (h *hearing) end() {
-	if !h.cut {
-		h.cut = true
-		close(h.over)
+// end cuts the stream: no further message of it is handled. The keeper's lock must be held.
+func (from *inbound) end() {
+	if !from.cut {
+		from.cut = true
+		close(from.done)
 	}
 }
 
-// Hear listens to another node until the stream ends or is cut. A new stream from the same boot cuts the old
-// one.
+// Hear handles the messages of the peer with the given boot ID, until the stream ends or this node cuts it. A new
+// stream from the same peer replaces the old one.
 func (k *Keeper) Hear(boot uint64, in Incoming) error {
-	h := &hearing{
-		boot: boot, ignored: map[int]bool{}, writers: map[int]bucket.Writer{}, notes: make(chan received), over: make(chan struct{}),
+	from := &inbound{
+		boot: boot, ignored: map[int]bool{}, writers: map[int]bucket.Writer{}, messages: make(chan received), done: make(chan struct{}),
 	}
-	if !k.welcome(h, in) {
+	if !k.addInbound(from, in) {
 		return errCut
 	}
-	err := k.listen(h, in)
+	err := k.serveInbound(from, in)
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.hearings[boot] == h {
-		k.forgetHearing(h)
+	if k.inbounds[boot] == from {
+		k.removeInbound(from)
 	}
-	h.end()
+	from.end()
 	return err
 }
 
-// welcome begins to read a stream, unless the keeper is closed.
-func (k *Keeper) welcome(h *hearing, in Incoming) bool {
+// addInbound registers a stream and starts reading it. It returns false if the keeper is closed.
+func (k *Keeper) addInbound(from *inbound, in Incoming) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.closed {
 		return false
 	}
-	if old := k.hearings[h.boot]; old != nil {
+	if old := k.inbounds[from.boot]; old != nil {
 		old.end()
-		k.forgetHearing(old)
+		k.removeInbound(old)
 	}
-	delete(k.lost, h.boot) // it still runs, so its buckets are merged
-	k.heardFrom++
-	h.number = k.heardFrom
-	k.hearings[h.boot] = h
-	k.running.Go(func() { h.receive(in) })
+	delete(k.lost, from.boot) // the peer is alive, so the usage that a takeover has missed will be merged
+	k.lastInboundID++
+	from.id = k.lastInboundID
+	k.inbounds[from.boot] = from
+	k.running.Go(func() { from.readLoop(in) })
 	return true
 }
 
-// forgetHearing tells the machine that a stream has ended.
-func (k *Keeper) forgetHearing(h *hearing) {
-	delete(k.hearings, h.boot)
-	delete(k.daytime.peers, h.boot)
-	k.accountant.register.Disconnected(h.boot)
-	k.eventLocked(func() []ownership.Effect { return k.machine.Ended(k.now(), h.boot) })
+// removeInbound unregisters a stream, and reports its end to the state machine and the gap register.
+func (k *Keeper) removeInbound(from *inbound) {
+	delete(k.inbounds, from.boot)
+	delete(k.clockSync.peers, from.boot)
+	k.accountant.register.Disconnected(from.boot)
+	k.eventLocked(func() []ownership.Effect { return k.machine.Ended(k.now(), from.boot) })
 }
 
-// receive reads a stream to its end. After Hear has returned, the caller ends the stream, and so receive ends
-// too.
-func (h *hearing) receive(in Incoming) {
+// readLoop passes the stream's messages to serveInbound. A blocked Recv returns when the caller of Hear closes the stream.
+func (from *inbound) readLoop(in Incoming) {
 	for {
 		n, err := in.Recv()
 		select {
-		case h.notes <- received{n, err}:
-		case <-h.over:
+		case from.messages <- received{n, err}:
+		case <-from.done:
 			return
 		}
 		if err != nil {
@@ -96,106 +95,105 @@ func (h *hearing) receive(in Incoming) {
 	}
 }
 
-// listen deals with one note after another, and acknowledges each.
-func (k *Keeper) listen(h *hearing, in Incoming) error {
+// serveInbound handles and acknowledges the messages of a stream, in order.
+func (k *Keeper) serveInbound(from *inbound, in Incoming) error {
 	for count := uint64(1); ; count++ {
 		select {
-		case <-h.over:
+		case <-from.done:
 			return errCut
-		case r := <-h.notes:
+		case r := <-from.messages:
 			if r.err != nil {
 				return r.err
 			}
-			if !k.deal(h, r.note) {
+			if !k.handleMessage(from, r.note) {
 				return errCut
 			}
-			k.Billing().Enforce() // the first message of a stream has the whole book, and no bucket
-			if err := in.Ack(k.acknowledgement(h, count, r.note)); err != nil {
+			k.Billing().Enforce() // --protect-usage must act on the peer's billing history before its buckets arrive
+			if err := in.Ack(k.acknowledgement(from, count, r.note)); err != nil {
 				return err
 			}
 		}
 	}
 }
 
-// deal deals with a note, unless its stream was cut. It returns false if the stream has to end.
-func (k *Keeper) deal(h *hearing, n Note) bool {
+// handleMessage applies one message from a peer. It returns false if the stream was cut or has to end.
+func (k *Keeper) handleMessage(from *inbound, n Note) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.noticeStop()
-	if h.cut {
+	k.detectStall()
+	if from.cut {
 		return false
 	}
-	k.daytime.receive(h.boot, &n, k.machine.Nodes())
+	k.clockSync.receive(from.boot, &n, k.machine.Nodes())
 	if len(n.Gaps) > 0 && k.accountant.register.Receive(n.Gaps) != nil {
 		return false
 	}
-	if k.accountant.awaitsFinalStatus() { // a goodbye in this message would end the replicas at its sender
+	if k.accountant.awaitsFinalStatus() { // do it now: after a goodbye, the sender's replicas no longer count
 		k.accountant.updateStatus()
 	}
 	if n.Message != nil {
 		if n.Message != (ownership.Beat{}) {
 			k.wake()
 		}
-		k.offered = h.writers
-		k.carryOut(func() []ownership.Effect { return k.machine.Hear(k.now(), h.boot, n.Message) })
+		k.peerWriters = from.writers
+		k.advance(func() []ownership.Effect { return k.machine.Hear(k.now(), from.boot, n.Message) })
 		return true
 	}
-	if !k.machine.Hears(h.boot) {
-		return false // buckets do not count before a hello either
+	if !k.machine.Hears(from.boot) {
+		return false // a stream must begin with a hello
 	}
 	if n.Steps != nil {
-		k.follow(h, n.Steps)
+		k.applySteps(from, n.Steps)
 	}
 	for i := range n.Chunks {
 		switch c := &n.Chunks[i]; c.Kind {
 		case Copied:
-			k.takeCopy(h, c)
+			k.receiveReplicated(from, c)
 		case Fetched:
-			k.machine.Exporting(k.now(), h.boot)
-			k.takeFetched(h.boot, c)
+			k.machine.Exporting(k.now(), from.boot)
+			k.receiveFetched(from.boot, c)
 		case Merged:
-			k.machine.Exporting(k.now(), h.boot)
-			k.takeMerge(h.boot, c)
+			k.machine.Exporting(k.now(), from.boot)
+			k.receiveStash(from.boot, c)
 		case Based:
-			h.writers[c.Partition] = bucket.Writer(c.Number)
+			from.writers[c.Partition] = bucket.Writer(c.Number)
 		}
 	}
 	return true
 }
 
-func (k *Keeper) takeCopy(h *hearing, c *Chunk) {
+func (k *Keeper) receiveReplicated(from *inbound, c *Chunk) {
 	if c.Start {
-		k.carryOut(func() []ownership.Effect { return k.machine.Replacing(h.boot, c.Partition, c.Epoch) })
-		delete(h.ignored, c.Partition)
+		k.advance(func() []ownership.Effect { return k.machine.Replacing(from.boot, c.Partition, c.Epoch) })
+		delete(from.ignored, c.Partition)
 	}
 	switch {
-	case !k.machine.TakesCopy(h.boot, c.Partition, c.Epoch, c.Seq, c.Start, c.End):
-		if !k.machine.Place(c.Partition).Epoch.After(c.Epoch) { // otherwise the sender is about to yield
-			h.ignored[c.Partition] = true
+	case !k.machine.TakesCopy(from.boot, c.Partition, c.Epoch, c.Seq, c.Start, c.End):
+		if !k.machine.Place(c.Partition).Epoch.After(c.Epoch) { // otherwise the sender's epoch is stale, and it will step down
+			from.ignored[c.Partition] = true
 		}
 	case c.InOrder:
-		k.arrange(h, c)
+		k.installInOrder(from, c)
 	default:
 		k.install(c)
 	}
 }
 
-// install puts buckets into a replica. If they begin a pass over the whole partition, that replaces the
-// replica.
+// install writes the buckets of a chunk into the local replica. The chunks of a full sync replace the whole replica.
 func (k *Keeper) install(c *Chunk) {
 	i := c.Partition
 	if c.Start {
-		k.inPass[i] = true
+		k.syncing[i] = true
 		k.buckets.Begin(i)
 	}
 	k.buckets.Install(i, c.States)
-	if c.End && k.inPass[i] {
-		k.inPass[i] = false
+	if c.End && k.syncing[i] {
+		k.syncing[i] = false
 		k.buckets.Complete(i)
 	}
 }
 
-func (k *Keeper) takeFetched(from uint64, c *Chunk) {
+func (k *Keeper) receiveFetched(from uint64, c *Chunk) {
 	if !k.machine.TakesFetched(from, c.Partition, c.Number) {
 		return
 	}

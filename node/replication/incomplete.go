@@ -9,34 +9,34 @@ import (
 	"github.com/tokenring/tokenring/node/ownership"
 )
 
-// A node at --max-memory evicts buckets from its replicas. Each of its acknowledgements lists these partitions, so their
-// owners do not count them as replicated. Once the node has room again, it asks for a new pass. The same goes for
-// a replica whose pass it has ignored, because it was still waiting for the answer to a handover of its own.
+// A node at --max-memory evicts buckets from its replicas. Each of its acknowledgements lists these partitions, so
+// their owners do not count them as replicated. Once the node has room again, it asks for a full sync. The same goes
+// for a replica whose full sync it has ignored, because it was still waiting for the response to a handover of its own.
 //
-// Package ownership does not know of this. Such a replica is still the best there is for a failover, and a leaving node
+// Package ownership still treats such a replica as complete: it is the best there is for a failover, and a leaving node
 // has to hand its partitions over in any case.
 
-// mostRepairs is how many passes a node requests with one heartbeat. It does not know how large they will be.
-const mostRepairs = 32
+// maxRepairs bounds the full syncs that a node requests per heartbeat, since it cannot know how much memory they need.
+const maxRepairs = 32
 
-// acknowledgement returns the answer to a stream's latest note.
-func (k *Keeper) acknowledgement(h *hearing, notes uint64, last Note) Heard {
-	heard := Heard{Notes: notes, Lost: h.lost, Crowded: k.memory.isCrowded()}
-	h.lost = nil
+// acknowledgement returns the response to last, the latest message of a stream. count includes that message.
+func (k *Keeper) acknowledgement(from *inbound, count uint64, last Note) Heard {
+	ack := Heard{Notes: count, Lost: from.outOfSync, Crowded: k.memory.isCrowded()}
+	from.outOfSync = nil
 	if _, ok := last.Message.(ownership.Goodbye); ok {
-		heard.Unsaved = !k.persister.saveHandedOver()
+		ack.Unsaved = !k.persister.saveHandedOver()
 	}
-	incomplete := slices.AppendSeq(k.buckets.Incomplete(), maps.Keys(h.ignored))
+	incomplete := slices.AppendSeq(k.buckets.Incomplete(), maps.Keys(from.ignored))
 	slices.Sort(incomplete)
 	for _, i := range slices.Compact(incomplete) {
-		if k.routes.of(i).To == h.boot {
-			heard.Incomplete = append(heard.Incomplete, i)
+		if k.routes.of(i).To == from.boot {
+			ack.Incomplete = append(ack.Incomplete, i)
 		}
 	}
 	if last.Message == (ownership.Beat{}) && k.buckets.HasSpareBytes() {
-		heard.Lost = append(heard.Lost, heard.Incomplete[:min(len(heard.Incomplete), mostRepairs)]...)
+		ack.Lost = append(ack.Lost, ack.Incomplete[:min(len(ack.Incomplete), maxRepairs)]...)
 	}
-	return heard
+	return ack
 }
 
 // A node becomes crowded when it uses crowdedFrom of its memory budget, and stays so until it uses less than crowdedUntil.
@@ -63,7 +63,7 @@ func (m *memoryPressure) isCrowded() bool {
 	return m.crowded.Load()
 }
 
-// lacks reports whether the node has evicted buckets from its replica of a partition. The keeper's lock is held.
+// lacks reports whether the peer has evicted buckets from its replica of a partition. The keeper's lock is held.
 func (b *outbox) lacks(partition int) bool {
 	_, found := slices.BinarySearch(b.incomplete, partition)
 	return found

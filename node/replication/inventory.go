@@ -20,7 +20,7 @@ type inventory struct {
 	stash    *bucket.Store            // buckets that are set aside to be merged by their partition's owner
 	replicas [][bucket.Slots]*replica // by partition, the replicas that other nodes keep for this node
 	outgoing map[uint64]*outbox       // open streams to other nodes, by incarnation
-	incoming map[uint64]*hearing      // open streams from other nodes, by incarnation
+	incoming map[uint64]*inbound      // open streams from other nodes, by incarnation
 	hasZone  bool                     // Config.Zone is set
 	now      func() time.Duration     // monotonic time since the keeper was created
 }
@@ -72,7 +72,7 @@ func (v *inventory) isOrphanedReplica(c ownership.Custody) bool {
 // completeReplicaNode returns the incarnation of a node that has a complete replica of an owned partition, or 0.
 func (v *inventory) completeReplicaNode(partition int) uint64 {
 	for _, r := range v.replicas[partition] {
-		if r != nil && !r.passing {
+		if r != nil && !r.syncing {
 			if box := v.outgoing[r.to]; box != nil && !box.lacks(partition) {
 				return r.to
 			}
@@ -97,9 +97,9 @@ func (v *inventory) unacknowledgedAge() (oldest time.Duration) {
 		if !hasReplica[box.boot] {
 			continue
 		}
-		for i := range box.flying {
-			if begun := box.flying[i].begun; begun > 0 {
-				oldest = max(oldest, v.now()-begun)
+		for i := range box.inFlight {
+			if changedAt := box.inFlight[i].oldestChange; changedAt > 0 {
+				oldest = max(oldest, v.now()-changedAt)
 			}
 		}
 	}

@@ -10,13 +10,13 @@ import (
 
 // This file has the graceful stop of a node: Leave while it still serves, and Goodbye once it takes no more checks.
 
-// ErrInDoubt says that a node ends with billed operations that a living node has not confirmed, so usage reports have a gap.
+// ErrInDoubt means that this node stops with billed operations that a live owner has not confirmed, so usage reports have a gap.
 var ErrInDoubt = errors.New("billed checks or charges may not count, since their owners have not confirmed them")
 
-// lingering is how long a node waits before its goodbye for others that still need it.
-const lingering = 750 * time.Millisecond
+// lingerTimeout bounds how long a stopping node delays its goodbye for peers that still need it: see linger.
+const lingerTimeout = 750 * time.Millisecond
 
-// Leave hands everything over, and returns once other nodes have it or ctx ends.
+// Leave hands this node's partitions and stashed buckets over, and returns once other nodes have them or ctx ends.
 func (k *Keeper) Leave(ctx context.Context) error {
 	var drained <-chan struct{}
 	k.event(func() []ownership.Effect {
@@ -31,15 +31,15 @@ func (k *Keeper) Leave(ctx context.Context) error {
 	}
 }
 
-// Stranded returns how many buckets of a leaving node have not reached the rest of the cluster, and the ids of the members
-// that have fallen silent. The node's last status has the same verdict.
+// Stranded returns how many buckets of a leaving node have not reached the rest of the cluster, and the ids of the
+// members that no longer respond. If any bucket is stranded, the node's last status tells usage reports so too.
 func (k *Keeper) Stranded() (buckets int, silent []string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.inventory.stranded()
 }
 
-// Goodbye tells all other nodes that this one ends, and waits until they have saved what it has handed over.
+// Goodbye tells all other nodes that this one is stopping, and waits until they have saved what it has handed over.
 func (k *Keeper) Goodbye(ctx context.Context) error {
 	k.linger(ctx)
 	k.mu.Lock()
@@ -60,8 +60,8 @@ func (k *Keeper) Goodbye(ctx context.Context) error {
 	return err
 }
 
-// linger lets other nodes settle the billed operations that they have in doubt here. If the whole cluster stops, it waits until all
-// have stopped taking checks. The replicas are then final, although their streams end one after another.
+// linger gives peers time to retry billed operations that they have sent here without getting a response. If the whole
+// cluster stops, it waits until no node takes checks, so that all replicas are final before the streams close.
 func (k *Keeper) linger(ctx context.Context) {
 	k.mu.Lock()
 	since := k.now()
@@ -76,21 +76,21 @@ func (k *Keeper) linger(ctx context.Context) {
 	if !isBilled {
 		return
 	}
-	k.accountant.waitUntil(ctx, lingering, func() bool { return k.accountant.register.MayStop(since, together) })
+	k.accountant.waitUntil(ctx, lingerTimeout, func() bool { return k.accountant.register.MayStop(since, together) })
 }
 
-// A delivery follows a message to all other nodes.
+// A delivery tracks the acknowledgements of a broadcast.
 type delivery struct {
-	waits   [][2]<-chan struct{} // by node: closed when it has acknowledged the message, and when its stream has ended
-	unsaved bool                 // one has acknowledged it with Heard.Unsaved; guarded by the keeper's lock
+	waits   [][2]<-chan struct{} // two per peer: one is closed by its acknowledgement, the other when its stream ends
+	unsaved bool                 // a peer has reported that it could not write to its disk; guarded by the keeper's lock
 }
 
 // broadcast sends a message on all open streams. The lock is held.
 func (k *Keeper) broadcast(m ownership.Message) *delivery {
 	d := new(delivery)
-	for _, box := range k.boxes {
+	for _, box := range k.outboxes {
 		done := make(chan struct{})
-		box.push(parcel{note: Note{Message: m}, heard: func() {
+		box.push(envelope{note: Note{Message: m}, onAck: func() {
 			d.unsaved = d.unsaved || box.unsaved
 			close(done)
 		}})

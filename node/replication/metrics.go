@@ -8,7 +8,7 @@ import (
 	"github.com/tokenring/tokenring/node/ownership"
 )
 
-// metrics are what a keeper counts itself.
+// metrics has the Prometheus metrics that are updated as events happen. gaugeCollector has the others.
 type metrics struct {
 	freezes   prometheus.Histogram
 	claims    prometheus.Counter
@@ -17,9 +17,9 @@ type metrics struct {
 	moved     struct{ in, out prometheus.Counter }
 	lag       prometheus.Histogram
 
-	// The largest lag of this window and of the one before, and when this one began. Guarded by the keeper's
-	// lock.
-	largest, before, turned time.Duration
+	// The largest replication lag in the current lagWindow and the previous one, and the start of the current one.
+	// Guarded by the keeper's lock.
+	maxLag, previousMaxLag, windowStart time.Duration
 }
 
 func newMetrics(k *Keeper) *metrics {
@@ -53,46 +53,46 @@ func newMetrics(k *Keeper) *metrics {
 		Help: "Buckets in partitions that were handed over, by direction (in, out).",
 	}, []string{"direction"})
 	m.moved.in, m.moved.out = moved.WithLabelValues("in"), moved.WithLabelValues("out")
-	r.MustRegister(m.freezes, m.claims, m.failovers, m.inexact, moved, m.lag, newCurrent(k))
+	r.MustRegister(m.freezes, m.claims, m.failovers, m.inexact, moved, m.lag, newGaugeCollector(k))
 	return m
 }
 
-// lagWindow is the shortest time whose largest lag is shown. The longest is twice that.
+// lagWindow is the interval over which the largest lag is tracked. The metric covers the current and the previous one.
 const lagWindow = 10 * time.Second
 
-// lagged notes how old the oldest change was when a replica had it. The keeper's lock is held.
-func (m *metrics) lagged(now, lag time.Duration) {
+// observeLag records the age of a message's oldest change at its acknowledgement. The keeper's lock must be held.
+func (m *metrics) observeLag(now, lag time.Duration) {
 	m.lag.Observe(lag.Seconds())
-	m.turn(now)
-	m.largest = max(m.largest, lag)
+	m.rotateWindow(now)
+	m.maxLag = max(m.maxLag, lag)
 }
 
-func (m *metrics) turn(now time.Duration) {
-	if now-m.turned >= lagWindow {
-		m.turned = now
-		m.before = m.largest
-		m.largest = 0
+func (m *metrics) rotateWindow(now time.Duration) {
+	if now-m.windowStart >= lagWindow {
+		m.windowStart = now
+		m.previousMaxLag = m.maxLag
+		m.maxLag = 0
 	}
 }
 
-// current has the metrics that are read from the keeper at each scrape.
-type current struct {
-	keeper                              *Keeper
-	partitions, copied, lagMax, unheard *prometheus.Desc
-	withoutZoneCopy, belowMinNodes      *prometheus.Desc
+// A gaugeCollector reads its metrics from the keeper at each scrape.
+type gaugeCollector struct {
+	keeper                                         *Keeper
+	partitions, replicated, lagMax, unacknowledged *prometheus.Desc
+	withoutZoneCopy, belowMinNodes                 *prometheus.Desc
 }
 
-func newCurrent(k *Keeper) *current {
-	return &current{
+func newGaugeCollector(k *Keeper) *gaugeCollector {
+	return &gaugeCollector{
 		keeper: k,
 		partitions: prometheus.NewDesc("tokenring_partitions",
 			"Partitions of this node, by state (holding, frozen, claiming, paused; copied: this node has a complete replica).",
 			[]string{"state"}, nil),
-		copied: prometheus.NewDesc("tokenring_partitions_replicated",
+		replicated: prometheus.NewDesc("tokenring_partitions_replicated",
 			"Partitions of this node that have a complete replica. The node can safely fail once this equals the number that it owns.", nil, nil),
 		lagMax: prometheus.NewDesc("tokenring_replication_lag_max_seconds",
 			"Largest replication lag of the last ten to twenty seconds, including changes in flight.", nil, nil),
-		unheard: prometheus.NewDesc("tokenring_replication_unacknowledged_seconds",
+		unacknowledged: prometheus.NewDesc("tokenring_replication_unacknowledged_seconds",
 			"Age of the oldest change that was sent to a replica and not acknowledged.", nil, nil),
 		withoutZoneCopy: prometheus.NewDesc("tokenring_partitions_without_zone_copy",
 			"Partitions of this node that have no complete replica in another zone. 0 without --zone.", nil, nil),
@@ -101,24 +101,24 @@ func newCurrent(k *Keeper) *current {
 	}
 }
 
-// Describe and Collect make it a prometheus.Collector.
-func (c *current) Describe(to chan<- *prometheus.Desc) {
+// Describe implements prometheus.Collector.
+func (c *gaugeCollector) Describe(to chan<- *prometheus.Desc) {
 	to <- c.partitions
-	to <- c.copied
+	to <- c.replicated
 	to <- c.lagMax
-	to <- c.unheard
+	to <- c.unacknowledged
 	to <- c.withoutZoneCopy
 	to <- c.belowMinNodes
 }
 
-// Collect reads the metrics.
-func (c *current) Collect(to chan<- prometheus.Metric) {
+// Collect implements prometheus.Collector.
+func (c *gaugeCollector) Collect(to chan<- prometheus.Metric) {
 	k := c.keeper
 	k.mu.Lock()
 	counts := k.inventory.counts()
-	k.metrics.turn(k.now())
-	unheard := k.inventory.unacknowledgedAge()
-	lag := max(k.metrics.before, k.metrics.largest, unheard)
+	k.metrics.rotateWindow(k.now())
+	unacknowledged := k.inventory.unacknowledgedAge()
+	lag := max(k.metrics.previousMaxLag, k.metrics.maxLag, unacknowledged)
 	below := 0.0
 	if is, _ := k.machine.BelowMinNodes(); is {
 		below = 1
@@ -133,9 +133,9 @@ func (c *current) Collect(to chan<- prometheus.Metric) {
 		}
 	}
 	gauge(c.partitions, float64(counts.Copies), "copied")
-	gauge(c.copied, float64(counts.Copied))
+	gauge(c.replicated, float64(counts.Copied))
 	gauge(c.lagMax, lag.Seconds())
-	gauge(c.unheard, unheard.Seconds())
+	gauge(c.unacknowledged, unacknowledged.Seconds())
 	gauge(c.withoutZoneCopy, float64(counts.WithoutZoneCopy))
 	gauge(c.belowMinNodes, below)
 }

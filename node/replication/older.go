@@ -12,17 +12,17 @@ import (
 	"github.com/tokenring/tokenring/node/protocol"
 )
 
-// older has what only nodes before protocol.Ledgers need. They send what is on their disks only on request, and their
-// merge would revive released leases and count usage twice. The keeper's lock guards it.
-type older struct {
-	boots    map[uint64]bool // of such nodes
-	forked   map[int]bool    // partitions that were claimed while another node may have had more
-	diverged map[int]bool    // partitions whose stash has more than retired replicas
+// olderNodes has the state that is needed only for peers before v0.3.0 (protocol.Ledgers). They send the replicas on their disks
+// only on request, and their merge can revive released leases and count usage twice. The keeper's lock guards it.
+type olderNodes struct {
+	boots    map[uint64]bool // boot IDs of such peers
+	forked   map[int]bool    // partitions that this node claimed while another node may have had newer usage
+	diverged map[int]bool    // partitions whose stash has new usage, and not only backups of dropped replicas
 }
 
-func newOlder() older { return older{map[uint64]bool{}, map[int]bool{}, map[int]bool{}} }
+func newOlderNodes() olderNodes { return olderNodes{map[uint64]bool{}, map[int]bool{}, map[int]bool{}} }
 
-func (o *older) setView(v members.View) {
+func (o *olderNodes) setView(v members.View) {
 	clear(o.boots)
 	for _, m := range v[1:] {
 		if m.Protocol < protocol.Ledgers {
@@ -31,13 +31,14 @@ func (o *older) setView(v members.View) {
 	}
 }
 
-// withholds reports whether the stash of a partition would do more harm than good at a node.
-func (o *older) withholds(partition int, boot uint64) bool {
+// withholds reports whether a partition's stash must not go to a peer: the peer is an older node, which could count
+// usage twice, and the stash has only backups of dropped replicas.
+func (o *olderNodes) withholds(partition int, boot uint64) bool {
 	return o.boots[boot] && !o.diverged[partition]
 }
 
-// markAsCommon makes an older node take the maximum of its buckets and those of a stash. It believes the common part
-// of the later fork. Other nodes ignore both fields.
+// markAsCommon makes an older node merge a stash by taking the larger usage of each bucket instead of the sum. It marks all usage
+// as common to both sides, with a Fork so high that the node prefers that to its own record. Newer nodes ignore Common and Fork.
 func markAsCommon(c *Chunk) {
 	c.Fork = ownership.Epoch{Counter: 1 << 61}
 	for i := range c.States {
@@ -47,7 +48,7 @@ func markAsCommon(c *Chunk) {
 	}
 }
 
-// recallFrom asks a node for replicas that it has kept, of the partitions whose history has a fork.
+// recallFrom requests a peer's replicas of the partitions that this node may have claimed without their latest usage.
 func (k *Keeper) recallFrom(boot uint64) {
 	if parts := slices.Sorted(maps.Keys(k.older.forked)); len(parts) > 0 {
 		k.send(ownership.Send{To: boot, Message: ownership.Fetch{Claim: ownership.Recall, Parts: parts}})

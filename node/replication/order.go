@@ -6,56 +6,56 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// Replicas are kept in order: package bucket explains why. The first note of a partition that has all its
-// buckets puts its replica in order. So does a later one, when as many changes were sent by name as there are
-// buckets. If the receiver says that a replica is out of order, it gets all buckets by name, and stays so: it
-// has probably reached --max-memory, and would lose the order again.
+// A replica that has its buckets in the owner's order can follow a journal, whose steps name buckets by index instead of by key:
+// see bucket/journal.go. It gets that order from one message with the whole partition, either at the start of its full sync, or
+// once the changes sent by key outnumber its buckets. A replica that reports being out of sync goes back to changes by key for
+// good: its node has probably reached --max-memory, and eviction would break the order again.
 
 const (
-	noteSteps  = 2048   // most steps in a note
-	noteRoom   = 10_000 // about as much room may its buckets take: see State.Room
-	mostInLine = 2048   // most buckets of a partition whose replica is kept in order; they travel in one note
+	maxSteps            = 2048   // journal steps per message
+	maxStepsSize        = 10_000 // approximate size of the buckets in those steps, in units of bucket.State.Room
+	maxJournaledBuckets = 2048   // buckets in a partition that starts to use the journal, since they must fit into one message
 )
 
 // pendingSteps are steps that were read from the journal of an outbox and not sent yet.
 type pendingSteps struct {
 	bucket.Steps
-	begun time.Duration // when the first change in them happened
+	oldestChange time.Duration // when the first change in them happened
 }
 
 // moveInto moves as many steps as fit into an outgoing message, and reports whether there were any.
-func (u *pendingSteps) moveInto(p *parcel) bool {
-	if len(u.All) == 0 {
+func (s *pendingSteps) moveInto(env *envelope) bool {
+	if len(s.All) == 0 {
 		return false
 	}
 	n := 0
 	put := 0
 	leased := 0
 	size := 0
-	for n < min(len(u.All), noteSteps) && size < noteRoom {
-		switch u.All[n].Kind() {
+	for n < min(len(s.All), maxSteps) && size < maxStepsSize {
+		switch s.All[n].Kind() {
 		case bucket.Put:
-			size += u.Put[put].Room()
+			size += s.Put[put].Room()
 			put++
 		case bucket.Leased:
 			leased++
 		}
 		n++
 	}
-	p.note.Steps, p.begun = &bucket.Steps{All: u.All[:n], Put: u.Put[:put], Leased: u.Leased[:leased], Seq: u.Seq}, u.begun
-	p.note.Steps.Stamps, u.Stamps = u.Stamps[:leased], u.Stamps[leased:]
-	u.All = u.All[n:]
-	u.Put = u.Put[put:]
-	u.Leased = u.Leased[leased:]
+	env.note.Steps, env.oldestChange = &bucket.Steps{All: s.All[:n], Put: s.Put[:put], Leased: s.Leased[:leased], Seq: s.Seq}, s.oldestChange
+	env.note.Steps.Stamps, s.Stamps = s.Stamps[:leased], s.Stamps[leased:]
+	s.All = s.All[n:]
+	s.Put = s.Put[put:]
+	s.Leased = s.Leased[leased:]
 	return true
 }
 
-// addSteps moves the next steps into a note, and reports whether there are any.
-func (k *Keeper) addSteps(box *outbox, p *parcel) bool {
+// addSteps moves the next journal steps into a message, and reports whether there were any.
+func (k *Keeper) addSteps(box *outbox, env *envelope) bool {
 	if len(box.unsent.All) == 0 {
 		k.readSteps(box)
 	}
-	return box.unsent.moveInto(p)
+	return box.unsent.moveInto(env)
 }
 
 func (k *Keeper) readSteps(box *outbox) {
@@ -65,92 +65,92 @@ func (k *Keeper) readSteps(box *outbox) {
 	since, ended := box.journal.Read(&box.steps)
 	box.unsent = pendingSteps{box.steps, k.now() - since}
 	for _, i := range ended {
-		k.sendAnew(box, i, false)
+		k.resync(box, i, false)
 	}
 }
 
-// pushSteps puts all steps that there are now into an outbox, in the order of messages.
-func (k *Keeper) pushSteps(box *outbox) {
+// flushJournal queues all unsent journal steps, so that they arrive before any message that is queued later.
+func (k *Keeper) flushJournal(box *outbox) {
 	for read := range 2 {
 		if read == 1 {
-			box.steps = bucket.Steps{} // the old memory belongs to notes that are not sent yet
+			box.steps = bucket.Steps{} // queued messages still use the old buffer
 			k.readSteps(box)
 		}
-		for p := (parcel{}); box.unsent.moveInto(&p); p = (parcel{}) {
-			box.push(p)
+		for env := (envelope{}); box.unsent.moveInto(&env); env = (envelope{}) {
+			box.push(env)
 		}
 	}
 	box.steps = bucket.Steps{}
 }
 
-// ordered reports whether a replica should be put in order now. Another replica of the partition would need a
-// journal of its own, so it waits until there is one alone.
-func (k *Keeper) ordered(box *outbox, p *parcel, r *replica) bool {
-	if r.inOrder || r.unruly || k.replicas[r.partition][1-r.index] != nil {
+// prepareJournal reports whether a replica should switch to the journal with this message, and creates the outbox's
+// journal if necessary. A partition can feed only one journal, so it does not switch while it has two replicas.
+func (k *Keeper) prepareJournal(box *outbox, env *envelope, r *replica) bool {
+	if r.journaled || r.byKeyOnly || k.replicas[r.partition][1-r.index] != nil {
 		return false
 	}
 	count := k.buckets.Len(r.partition)
-	isWorthResending := !r.passing && r.named > count && box.lined < passStates
-	isDue := r.start || isWorthResending
-	if count > mostInLine || !isDue {
-		return false // before Room, which reads every bucket
+	isWorthResending := !r.syncing && r.sentByKey > count && box.switchedSize < maxSyncBuckets
+	isDue := r.startsSync || isWorthResending
+	if count > maxJournaledBuckets || !isDue {
+		return false // return early, since Room reads every bucket
 	}
 	size := k.buckets.Room(r.partition)
-	if size > p.room() && (len(p.states) > 0 || size > mostInLine) {
+	if size > env.room() && (len(env.states) > 0 || size > maxJournaledBuckets) {
 		return false
 	}
 	switch {
-	case r.start && size > passStates, !r.start && r.named <= size:
+	case r.startsSync && size > maxSyncBuckets, !r.startsSync && r.sentByKey <= size:
 		return false
 	case box.journal == nil && !box.stream.TakesSteps():
 		return false
 	case box.journal == nil:
 		box.journal = k.buckets.NewJournal()
 	}
-	if !r.start {
-		box.lined += size + 1 // a few at a time, so that other changes need not wait
+	if !r.startsSync {
+		box.switchedSize += size + 1 // limits the switches per flush, so that they do not delay other changes
 	}
 	return true
 }
 
-// putInOrder adds all buckets of a partition to a note, in order.
-func (k *Keeper) putInOrder(box *outbox, p *parcel, r *replica) {
-	before := len(p.states)
-	c := k.buckets.Order(r.partition, r.index, box.journal, p.states)
-	k.addChunk(p, r, c, before)
-	p.last().InOrder, r.inOrder = true, true
+// switchToJournal adds all buckets of a partition to a message, in the owner's order. Later changes go into the journal.
+func (k *Keeper) switchToJournal(box *outbox, env *envelope, r *replica) {
+	before := len(env.states)
+	c := k.buckets.Order(r.partition, r.index, box.journal, env.states)
+	k.addChunk(env, r, c, before)
+	env.lastChunk().InOrder, r.journaled = true, true
 }
 
-// sendAnew sends a replica that is incomplete, or not in order any more, all buckets again.
-func (k *Keeper) sendAnew(box *outbox, partition int, unruly bool) {
+// resync starts a full sync of a peer's replica that can no longer follow the journal, or has lost buckets to eviction.
+func (k *Keeper) resync(box *outbox, partition int, byKeyOnly bool) {
 	for _, r := range k.replicas[partition] {
-		if r != nil && r.to == box.boot && (r.inOrder || !r.passing && box.lacks(partition)) {
-			r.start = true
-			r.passing = true
-			r.inOrder = false
-			r.unruly = unruly
-			r.named = 0
+		if r != nil && r.to == box.boot && (r.journaled || !r.syncing && box.lacks(partition)) {
+			r.startsSync = true
+			r.syncing = true
+			r.journaled = false
+			r.byKeyOnly = byKeyOnly
+			r.sentByKey = 0
 			k.buckets.Track(r.partition, r.index, true)
 		}
 	}
 }
 
-// follow carries out steps on the replicas here.
-func (k *Keeper) follow(h *hearing, steps *bucket.Steps) {
-	ended, lost := k.buckets.Follow(h.number, steps)
+// applySteps applies a peer's journal steps to the local replicas, and marks those that cannot follow as incomplete.
+func (k *Keeper) applySteps(from *inbound, steps *bucket.Steps) {
+	ended, lost := k.buckets.Follow(from.id, steps)
 	for _, all := range [][]int{ended, lost} {
 		for _, i := range all {
-			k.machine.Broken(h.boot, i)
+			k.machine.Broken(from.boot, i)
 		}
 	}
-	k.machine.Told(h.boot, steps.Seq)
-	h.lost = lost
+	k.machine.Told(from.boot, steps.Seq)
+	from.outOfSync = lost
 }
 
-// arrange puts a replica here in order.
-func (k *Keeper) arrange(h *hearing, c *Chunk) {
-	if k.buckets.Arrange(c.Partition, h.number, c.States) {
-		k.inPass[c.Partition] = false
+// installInOrder replaces a local replica with the buckets of a chunk, in their order, so that it can follow the journal.
+func (k *Keeper) installInOrder(from *inbound, c *Chunk) {
+	if k.buckets.Arrange(c.Partition, from.id, c.States) {
+		k.syncing[c.Partition] = false
 		k.machine.InOrder(c.Partition)
 	}
 }

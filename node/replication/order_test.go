@@ -22,7 +22,7 @@ type line struct {
 	notes       chan Note
 	acks        chan Heard
 	ended       chan struct{}
-	mostInOrder atomic.Int64 // most chunks in one note that put a replica in order, other than at its start
+	mostInOrder atomic.Int64 // most chunks in one message that put a replica in order, other than at its start
 	isOld       atomic.Bool  // the receiver keeps no replicas in order
 	steps       atomic.Int64
 	inOrder     atomic.Int64 // chunks that put a replica in order
@@ -33,7 +33,7 @@ var errEnded = errors.New("the line has ended")
 
 func (l *line) Send(n Note) error {
 	if n.Steps != nil {
-		// The sender uses the memory of a note again once it is sent.
+		// The sender uses the memory of a message again once it is sent.
 		n.Steps = &bucket.Steps{All: slices.Clone(n.Steps.All), Put: slices.Clone(n.Steps.Put), Seq: n.Steps.Seq}
 		l.steps.Add(int64(len(n.Steps.All)))
 	}
@@ -59,17 +59,17 @@ func (l *line) Send(n Note) error {
 
 func (l *line) Heard() (Heard, error) {
 	select {
-	case h := <-l.acks:
-		l.lostSeen.Add(int64(len(h.Lost)))
-		return h, nil
+	case ack := <-l.acks:
+		l.lostSeen.Add(int64(len(ack.Lost)))
+		return ack, nil
 	case <-l.ended:
 		return Heard{}, errEnded
 	}
 }
 
-func (l *line) Ack(h Heard) error {
+func (l *line) Ack(ack Heard) error {
 	select {
-	case l.acks <- h:
+	case l.acks <- ack:
 		return nil
 	case <-l.ended:
 		return errEnded
@@ -221,8 +221,8 @@ func TestSeveralReplicasAreOrderedAtOnce(t *testing.T) {
 			}
 			return to.inOrder.Load() >= 1000
 		})
-		if most := to.mostInOrder.Load(); most < 2 || most > passStates/buckets {
-			t.Errorf("a note has put %d replicas in order, expected 2 to %d", most, passStates/buckets)
+		if most := to.mostInOrder.Load(); most < 2 || most > maxSyncBuckets/buckets {
+			t.Errorf("a note has put %d replicas in order, expected 2 to %d", most, maxSyncBuckets/buckets)
 		}
 	})
 }

@@ -37,8 +37,8 @@ type persister struct {
 	keeperLock sync.Locker   // must be held to use the next four fields
 	machine    persistentOwnership
 	accountant *gapAccountant
-	daytime    *daytime
-	older      *older
+	clockSync  *clockSync
+	older      *olderNodes
 
 	// Guarded by keeperLock.
 	hasRestored     bool         // at least one partition was read from disk
@@ -56,7 +56,7 @@ type persister struct {
 func (p *persister) restorePartition(saved *datadir.Partition) {
 	p.keeperLock.Lock()
 	defer p.keeperLock.Unlock()
-	p.daytime.resume(saved.Saved)
+	p.clockSync.resume(saved.Saved)
 	p.hasRestored = true
 	if len(saved.Buckets) > 0 {
 		p.accountant.register.CountedAt(saved.Saved)
@@ -95,7 +95,7 @@ func (p *persister) restoreOwnership(saved *datadir.Partition) {
 func (p *persister) restoreHead(h datadir.Head) {
 	p.keeperLock.Lock()
 	defer p.keeperLock.Unlock()
-	p.daytime.resume(h.Now)
+	p.clockSync.resume(h.Now)
 	p.buckets.Clock().Heard(h.Latest)
 	p.machine.Await(h.Members[min(1, len(h.Members)):]) // the first member is this node, perhaps under a former id
 	p.accountant.register.Restore(gaps.Disk{Notes: h.Notes, Damaged: h.Damaged, Outdated: h.Outdated})

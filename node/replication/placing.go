@@ -7,15 +7,16 @@ import (
 	"github.com/tokenring/tokenring/ring"
 )
 
-// placing returns a function that places partitions by the ids of nodes.
-func placing(p *ring.Placer, partitions int) func([]string, string) (owners, heirs []string) {
-	owners := placingOwners(p, partitions)
+// placementFunc returns the function for ownership.Config.Place. For each partition, that gives the id of its owner
+// among the members, and of its owner if the member named without were gone.
+func placementFunc(p *ring.Placer, partitions int) func([]string, string) (owners, successors []string) {
+	owners := ownersFunc(p, partitions)
 	return func(members []string, without string) ([]string, []string) {
 		return owners(members), owners(slices.DeleteFunc(slices.Clone(members), func(id string) bool { return id == without }))
 	}
 }
 
-func placingOwners(p *ring.Placer, partitions int) func([]string) []string {
+func ownersFunc(p *ring.Placer, partitions int) func([]string) []string {
 	return func(members []string) []string { return ownersOf(recentPlacements.place(p, members), partitions) }
 }
 
@@ -40,7 +41,7 @@ type placementCache struct {
 // recentPlacements is shared by the nodes of a process, of which a simulation starts thousands.
 var recentPlacements placementCache
 
-// place returns the result of p.Place.
+// place returns p.Place(members), from the cache if possible.
 func (c *placementCache) place(p *ring.Placer, members []string) *ring.Placement {
 	members = slices.Sorted(slices.Values(members))
 	c.mu.Lock()

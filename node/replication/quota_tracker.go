@@ -18,7 +18,7 @@ type quotaTracker struct {
 	buckets  *bucket.Store
 	cluster  clusterState
 
-	hasHadBuckets bool // before that, this node has no usage to lose
+	hasHadBuckets bool // this node has owned a bucket; until then it has no usage to lose
 
 	// What update found when it last read the limits.
 	limits    *limits.Set

@@ -8,14 +8,15 @@ import (
 	"github.com/tokenring/tokenring/node/protocol"
 )
 
-// This file moves stashes and writers between nodes. docs/internals/merging.md explains both.
+// This file merges usage that was counted apart, as during a network partition, and passes on writer IDs, under which
+// owners count usage. See docs/internals/merging.md.
 
 // LedgersSince is the first version of the peer protocol in which buckets have ledgers and operations have ids.
 const LedgersSince = protocol.Ledgers
 
-// takeMerge merges the stash of another node if this node holds the partition. Otherwise it adds it to its
-// own stash.
-func (k *Keeper) takeMerge(from uint64, c *Chunk) {
+// receiveStash merges buckets that a peer has set aside: into the store if this node owns their partition, and
+// otherwise into this node's stash, to be passed on.
+func (k *Keeper) receiveStash(from uint64, c *Chunk) {
 	i := c.Partition
 	if !k.machine.TakesMerge(from, i) {
 		if len(c.States) > 0 {
@@ -35,14 +36,14 @@ func (k *Keeper) takeMerge(from uint64, c *Chunk) {
 	}
 }
 
-// A loss is the last takeover of a boot's partitions without a complete replica.
+// A loss records when this node last took over a partition from a given owner without having a complete replica.
 type loss struct {
 	at     time.Time
 	onDisk bool // it followed a full restart, while nodes that have the buckets on disk were still missing
 }
 
-// LostSince reports whether this node has taken a partition over without a complete replica since a time, from an owner that
-// has not come back. It serves the reports of older releases, and covers their nodes, which Gaps does not know.
+// LostSince reports whether this node has taken a partition over without a complete replica since a time, from an owner
+// that has not come back. Nodes of older releases need it, since they neither read nor write the register behind Gaps.
 func (k *Keeper) LostSince(t time.Time) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -58,7 +59,7 @@ func (k *Keeper) LostSince(t time.Time) bool {
 func (k *Keeper) stashFrom(i int, from *bucket.Store) {
 	k.stash.KeepsUsage(i)
 	k.stash.Undelivered(i, true)
-	k.join(i, from, k.stash)
+	k.mergePartition(i, from, k.stash)
 	k.older.diverged[i] = true
 }
 
@@ -66,23 +67,24 @@ func (k *Keeper) stashFrom(i int, from *bucket.Store) {
 func (k *Keeper) markStash(i int) { k.stash.Undelivered(i, k.machine.HasStash(i)) }
 
 // join merges a partition of one store into another.
-func (k *Keeper) join(partition int, from, to *bucket.Store) {
+func (k *Keeper) mergePartition(partition int, from, to *bucket.Store) {
 	k.metrics.inexact.Add(float64(from.JoinInto(partition, to)))
 }
 
-// addWriter adds the writer of a partition to its last changes before a handover.
-func (k *Keeper) addWriter(p *parcel, r *replica) {
-	p.note.Chunks = append(p.note.Chunks, Chunk{
+// addWriter adds a partition's writer ID to a message, so that the next owner can go on counting usage under that ID.
+func (k *Keeper) addWriter(env *envelope, r *replica) {
+	env.note.Chunks = append(env.note.Chunks, Chunk{
 		Kind: Based, Partition: r.partition, Epoch: r.epoch, Start: true, Number: uint64(k.buckets.Writer(r.partition)),
 	})
 }
 
-// setWriter gives a partition its writer when this node becomes its owner.
+// setWriter sets the ID under which this node counts a partition's usage: a new one after a claim, and the previous
+// owner's after a handover.
 func (k *Keeper) setWriter(e ownership.SetRole) {
 	switch e.Cause {
 	case ownership.Claimed:
 		k.buckets.Claim(e.Partition)
 	case ownership.Received:
-		k.buckets.Inherit(e.Partition, k.offered[e.Partition])
+		k.buckets.Inherit(e.Partition, k.peerWriters[e.Partition])
 	}
 }

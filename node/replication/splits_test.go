@@ -13,7 +13,7 @@ import (
 	"github.com/tokenring/tokenring/test/support/wait"
 )
 
-// A stash arrives in two parts, and the receiver becomes the holder between them. Both parts count.
+// A stash arrives in two parts, and the receiver becomes the owner between them. Both parts count.
 func TestHolderBetweenPartsOfAStash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const partition, other = 7, 2
@@ -26,7 +26,7 @@ func TestHolderBetweenPartsOfAStash(t *testing.T) {
 			}
 			k.mu.Lock()
 			defer k.mu.Unlock()
-			k.takeMerge(other, &Chunk{Kind: Merged, Partition: partition, End: end, States: []bucket.State{{Name: "api", Key: key, Limit: l, Deficit: 5}}})
+			k.receiveStash(other, &Chunk{Kind: Merged, Partition: partition, End: end, States: []bucket.State{{Name: "api", Key: key, Limit: l, Deficit: 5}}})
 		}
 		part("first", false)
 		k.SetView(members.View{{ID: "a", Boot: 1, State: members.Active, Self: true, Cleared: true}})

@@ -10,62 +10,61 @@ import (
 )
 
 const (
-	copyEvery  = 10 * time.Millisecond // between two times that changes are sent to replicas
-	noteStates = 512                   // most buckets in a note,
-	passStates = 256                   // and in a note of a pass
-	noteChunks = 512                   // most chunks in a note
-	window     = 8                     // most notes with buckets that are sent before the first is acknowledged
-	passPause  = 3                     // passes pause this many times as long as their last note took
+	flushEvery      = 10 * time.Millisecond // interval at which changes are sent to replicas
+	maxBuckets      = 512                   // buckets per message
+	maxSyncBuckets  = 256                   // buckets per message of a full sync
+	maxChunks       = 512                   // chunks per message
+	maxInFlight     = 8                     // unacknowledged messages with buckets, per stream
+	syncPauseFactor = 3                     // a full sync pauses for this many times the round trip of its last message
 )
 
-// maxPassPause bounds the pause between the messages of a full transfer. A message that packet loss has delayed for seconds
+// maxSyncPause bounds the pause between the messages of a full sync. A message that packet loss has delayed for seconds
 // must not leave partitions without a replica for three times as long.
-const maxPassPause = time.Second
+const maxSyncPause = time.Second
 
-// An outbox has everything that another node is to be told while the stream to it is open. A pass sends it
-// all buckets of a partition, to begin a replica.
+// An outbox is the state of an open stream to a peer: what has yet to be sent, and what awaits acknowledgement.
 type outbox struct {
 	boot   uint64
 	stream Outgoing
-	poked  chan struct{} // holds one: there may be something to send
+	ready  chan struct{} // capacity 1; signals that there may be something to send
 	ended  chan struct{} // closed when the stream has ended
 
 	// What follows is guarded by the keeper's lock.
-	queue   []parcel        // sent first, in this order
-	exports []*export       // buckets that the node has asked for, and stashes
-	due     bool            // it is time to send changes
-	resting time.Duration   // passes pause until then
-	sent    uint64          // number of the last note
-	flying  []parcel        // sent and not acknowledged, if something waits for that
-	loads   int             // how many of them have buckets,
-	passes  int             // and how many belong to a pass
-	journal *bucket.Journal // changes of the replicas in order, or nil if there are none yet
-	unsent  pendingSteps
-	lined   int          // room of the replicas that were put in order since it was last time to send changes
-	gaps    gaps.Version // of the register, as it was last sent
-	unsaved bool         // by the last acknowledgement
-	// incomplete is that of the last acknowledgement.
+	queue         []envelope      // sent first, in this order
+	exports       []*export       // replicas that the peer has requested, and stashes for it to merge
+	flushDue      bool            // it is time to send changes
+	nextSyncAt    time.Duration   // full syncs pause until this time
+	sent          uint64          // number of the last message sent
+	inFlight      []envelope      // unacknowledged messages that have buckets or an onAck
+	dataInFlight  int             // unacknowledged messages with buckets
+	syncsInFlight int             // unacknowledged messages of full syncs
+	journal       *bucket.Journal // changes for the replicas that get them by index; nil until there is such a replica
+	unsent        pendingSteps
+	switchedSize  int          // size of the replicas that have switched to the journal since the last flush
+	gaps          gaps.Version // version of the gap register that was last sent
+	unsaved       bool         // the last acknowledgement said that the peer could not write to its disk
+	// incomplete lists the partitions whose replicas at the peer lack buckets, according to its last acknowledgement.
 	incomplete []int
-	fetches    map[int]*export // by partition, the exports that are no stashes
-	// The memory of the last note with buckets. The next one uses it again, since that one was sent.
+	fetches    map[int]*export // by partition, the entries of exports that are requested replicas
+	// Buffers that each message with buckets reuses, since the previous one has been sent by then.
 	chunks []Chunk
 	states []bucket.State
 	steps  bucket.Steps
 }
 
-// A parcel is a note, and what has to be done once the other node has acknowledged it.
-type parcel struct {
-	note      Note
-	states    []bucket.State // of all its chunks, one after another
-	weighed   int            // how many of them are in weight
-	weight    int            // see State.Room
-	loaded    bool           // it has buckets
-	pass      time.Duration  // when it was sent, if it belongs to a pass
-	number    uint64         // on its stream, from 1
-	begun     time.Duration  // when the oldest change in it happened, or 0
-	passed    []*replica     // their passes end with it
-	delivered []*export      // these stashes end with it
-	heard     func()         // called too
+// An envelope is an outgoing message, with what has to be done once the peer has acknowledged it.
+type envelope struct {
+	note         Note
+	states       []bucket.State // the buckets of all its chunks, concatenated
+	measured     int            // how many of states are included in size
+	size         int            // in units of bucket.State.Room
+	hasData      bool           // it counts against maxInFlight
+	syncSentAt   time.Duration  // when it was sent, if it belongs to a full sync; otherwise 0
+	number       uint64         // its position in the stream, from 1
+	oldestChange time.Duration  // when the oldest change in it happened, or 0
+	synced       []*replica     // the replicas whose full sync it completes
+	delivered    []*export      // the stashes whose last chunk it has
+	onAck        func()         // called with the keeper's lock held; may be nil
 }
 
 // A replica is a copy of a partition that another node keeps and this node keeps up to date.
@@ -73,66 +72,66 @@ type replica struct {
 	partition, index int
 	to               uint64
 	epoch            ownership.Epoch
-	start            bool // the pass has yet to begin
-	passing          bool // the pass has not ended
-	inOrder          bool // see order.go
-	unruly           bool // it was out of order, so it is not put in order again
-	named            int  // how many changes were sent by name
+	startsSync       bool // the first chunk of its full sync has yet to be sent
+	syncing          bool // the last chunk of its full sync has yet to be sent
+	journaled        bool // it gets changes by index: see journal.go
+	byKeyOnly        bool // the peer has reported it out of sync, so it does not return to the journal
+	sentByKey        int  // number of buckets that were sent with their keys
 }
 
-// An export is buckets of one partition that are sent once: to a node that asked for them, or as a stash.
+// An export is a one-time transfer of a partition's buckets: a replica that a peer has requested, or a stash to merge.
 type export struct {
 	ownership.Export
-	cursor int // for Store.Export
+	cursor int // where Store.Export continues; -1 at the start
 }
 
-func (b *outbox) push(p parcel) {
-	b.queue = append(b.queue, p)
-	b.poke()
+func (b *outbox) push(env envelope) {
+	b.queue = append(b.queue, env)
+	b.notify()
 }
 
-func (b *outbox) poke() {
+func (b *outbox) notify() {
 	select {
-	case b.poked <- struct{}{}:
+	case b.ready <- struct{}{}:
 	default:
 	}
 }
 
-// Tell sends another node everything that it is to be told, until the stream ends.
+// Tell sends ownership messages and buckets to the peer with the given boot ID, until the stream ends.
 func (k *Keeper) Tell(boot uint64, out Outgoing) {
-	box := &outbox{boot: boot, stream: out, poked: make(chan struct{}, 1), ended: make(chan struct{}), fetches: map[int]*export{}}
+	box := &outbox{boot: boot, stream: out, ready: make(chan struct{}, 1), ended: make(chan struct{}), fetches: map[int]*export{}}
 	k.event(func() []ownership.Effect {
-		k.boxes[boot] = box
+		k.outboxes[boot] = box
 		return k.machine.Up(k.now(), boot)
 	})
-	var listening sync.WaitGroup
-	listening.Go(func() {
+	var ackReader sync.WaitGroup
+	ackReader.Go(func() {
 		defer close(box.ended)
 		for {
-			heard, err := out.Heard()
+			ack, err := out.Heard()
 			if err != nil {
 				return
 			}
-			k.heard(box, heard)
+			k.handleAck(box, ack)
 		}
 	})
-	k.sendAll(box)
+	k.sendLoop(box)
 	out.End()
-	listening.Wait()
+	ackReader.Wait()
 	k.event(func() []ownership.Effect {
-		delete(k.boxes, boot)
+		delete(k.outboxes, boot)
 		return k.machine.Down(k.now(), boot)
 	})
 }
 
-func (k *Keeper) sendAll(box *outbox) {
+func (k *Keeper) sendLoop(box *outbox) {
 	for {
 		for {
-			p, ok := k.next(box)
+			env, ok := k.nextMessage(box)
 			if !ok {
 				break
 			}
-			if box.stream.Send(p.note) != nil {
+			if box.stream.Send(env.note) != nil {
 				return
 			}
 		}
@@ -141,144 +140,145 @@ func (k *Keeper) sendAll(box *outbox) {
 			return
 		case <-box.ended:
 			return
-		case <-box.poked:
+		case <-box.ready:
 		}
 	}
 }
 
-// next returns the next note of an outbox, or false if there is none for now.
-func (k *Keeper) next(box *outbox) (parcel, bool) {
+// nextMessage returns the next message to send, or false if there is none or too many are unacknowledged.
+func (k *Keeper) nextMessage(box *outbox) (envelope, bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	var p parcel
+	var env envelope
 	switch {
 	case len(box.queue) > 0:
-		p = box.queue[0]
-		box.queue[0] = parcel{}
+		env = box.queue[0]
+		box.queue[0] = envelope{}
 		box.queue = box.queue[1:]
-	case box.loads >= window:
-		return parcel{}, false
+	case box.dataInFlight >= maxInFlight:
+		return envelope{}, false
 	default:
-		p.note.Chunks, p.states = box.chunks[:0], box.states[:0]
-		k.load(box, &p)
-		box.chunks, box.states = p.note.Chunks, p.states
-		if len(p.note.Chunks) == 0 && p.note.Steps == nil {
-			return parcel{}, false
+		env.note.Chunks, env.states = box.chunks[:0], box.states[:0]
+		k.fillMessage(box, &env)
+		box.chunks, box.states = env.note.Chunks, env.states
+		if len(env.note.Chunks) == 0 && env.note.Steps == nil {
+			return envelope{}, false
 		}
 	}
 	box.sent++
-	p.number = box.sent
-	k.daytime.stamp(&p.note)
-	p.note.Gaps, box.gaps = k.accountant.register.Encode(box.gaps)
-	p.loaded = p.note.Message == nil
-	if p.loaded {
-		box.loads++
+	env.number = box.sent
+	k.clockSync.stamp(&env.note)
+	env.note.Gaps, box.gaps = k.accountant.register.Encode(box.gaps)
+	env.hasData = env.note.Message == nil
+	if env.hasData {
+		box.dataInFlight++
 	}
-	if p.pass > 0 {
-		box.passes++
+	if env.syncSentAt > 0 {
+		box.syncsInFlight++
 	}
-	if p.loaded || p.heard != nil {
-		flying := p
-		flying.note, flying.states = Note{}, nil // its buckets are not needed any more
-		box.flying = append(box.flying, flying)
+	if env.hasData || env.onAck != nil {
+		pending := env
+		pending.note, pending.states = Note{}, nil // nothing is retransmitted, so drop the payload
+		box.inFlight = append(box.inFlight, pending)
 	}
-	return p, true
+	return env, true
 }
 
-// load fills a note with buckets: first those that were asked for, then changes, then those of passes.
-func (k *Keeper) load(box *outbox, p *parcel) {
-	for len(box.exports) > 0 && p.room() > 0 {
+// fillMessage adds buckets to a message. Exports have priority, then changes for replicas, then full syncs.
+func (k *Keeper) fillMessage(box *outbox, env *envelope) {
+	for len(box.exports) > 0 && env.room() > 0 {
 		e := box.exports[0]
-		k.addExport(p, e)
-		if p.last().End {
+		k.addExport(env, e)
+		if env.lastChunk().End {
 			box.exports = box.exports[1:]
 			if !e.Merge {
 				delete(box.fetches, e.Partition)
 			}
 		}
 	}
-	if len(p.note.Chunks) > 0 {
+	if len(env.note.Chunks) > 0 {
 		return
 	}
-	if box.due {
-		if k.addSteps(box, p) {
+	if box.flushDue {
+		if k.addSteps(box, env) {
 			return
 		}
-		k.addPending(box, p, false)
-		box.due = p.room() <= 0
+		k.addPending(box, env, false)
+		box.flushDue = env.room() <= 0
 	}
-	if len(p.note.Chunks) == 0 && k.mayPass(box) {
-		p.pass = k.now()
-		k.addPending(box, p, true)
+	if len(env.note.Chunks) == 0 && k.maySync(box) {
+		env.syncSentAt = k.now()
+		k.addPending(box, env, true)
 	}
 }
 
-// mayPass reports whether a note of a pass may be sent. Passes are not urgent, and urgent notes would wait
-// behind them, also at the receiver. So one note is sent at a time, with pauses that grow with the time that
-// it took. A leaving node is in a hurry and does not pause.
-func (k *Keeper) mayPass(box *outbox) bool {
-	return k.leaving || box.passes == 0 && k.now() >= box.resting
+// maySync reports whether a message of a full sync may be sent. Such messages would delay urgent ones, also at the
+// receiver, so only one is in flight, followed by a pause in proportion to its round trip. A leaving node has little
+// time, and is not throttled.
+func (k *Keeper) maySync(box *outbox) bool {
+	return k.leaving || box.syncsInFlight == 0 && k.now() >= box.nextSyncAt
 }
 
-// room returns how many more buckets fit into a note.
-func (p *parcel) room() int {
-	if len(p.note.Chunks) >= noteChunks {
+// room returns how many more buckets fit into the message.
+func (env *envelope) room() int {
+	if len(env.note.Chunks) >= maxChunks {
 		return 0
 	}
-	for ; p.weighed < len(p.states); p.weighed++ {
-		p.weight += p.states[p.weighed].Room()
+	for ; env.measured < len(env.states); env.measured++ {
+		env.size += env.states[env.measured].Room()
 	}
-	if p.pass > 0 {
-		return passStates - p.weight
+	if env.syncSentAt > 0 {
+		return maxSyncBuckets - env.size
 	}
-	return noteStates - p.weight
+	return maxBuckets - env.size
 }
 
-func (p *parcel) last() *Chunk { return &p.note.Chunks[len(p.note.Chunks)-1] }
+func (env *envelope) lastChunk() *Chunk { return &env.note.Chunks[len(env.note.Chunks)-1] }
 
-// addPending adds what the replicas at a node lack: those in a pass, or those that have had theirs.
-func (k *Keeper) addPending(box *outbox, p *parcel, passing bool) {
+// addPending adds unsent buckets to a message: for the peer's replicas that are in a full sync if syncing is set, and
+// for its other replicas if not.
+func (k *Keeper) addPending(box *outbox, env *envelope, syncing bool) {
 	for index := range bucket.Slots {
 		for i := range k.buckets.Pending(index) {
 			r := k.replicas[i][index]
-			if r == nil || r.to != box.boot || r.passing != passing {
+			if r == nil || r.to != box.boot || r.syncing != syncing {
 				continue
 			}
-			room := p.room()
+			room := env.room()
 			if room <= 0 {
 				return
 			}
-			if k.ordered(box, p, r) {
-				k.putInOrder(box, p, r)
+			if k.prepareJournal(box, env, r) {
+				k.switchToJournal(box, env, r)
 			} else {
-				k.addChanges(p, r, room)
+				k.addChanges(env, r, room)
 			}
 		}
 	}
 }
 
 // addChanges adds buckets that a replica lacks, at most the given number.
-func (k *Keeper) addChanges(p *parcel, r *replica, most int) {
-	before := len(p.states)
-	c := k.buckets.Changes(r.partition, r.index, most, p.states)
-	k.addChunk(p, r, c, before)
+func (k *Keeper) addChanges(env *envelope, r *replica, most int) {
+	before := len(env.states)
+	c := k.buckets.Changes(r.partition, r.index, most, env.states)
+	k.addChunk(env, r, c, before)
 }
 
-// addChunk adds a chunk with the states that are new in c.
-func (k *Keeper) addChunk(p *parcel, r *replica, c bucket.Changes, before int) {
-	p.states = c.States
-	p.note.Chunks = append(p.note.Chunks, Chunk{
-		Kind: Copied, Partition: r.partition, Epoch: r.epoch, Seq: c.Seq, Start: r.start || c.Restart, End: !c.Rest,
+// addChunk adds c.States[before:] to a message as one chunk, and records the replica's progress.
+func (k *Keeper) addChunk(env *envelope, r *replica, c bucket.Changes, before int) {
+	env.states = c.States
+	env.note.Chunks = append(env.note.Chunks, Chunk{
+		Kind: Copied, Partition: r.partition, Epoch: r.epoch, Seq: c.Seq, Start: r.startsSync || c.Restart, End: !c.Rest,
 		States: c.States[before:],
 	})
-	r.start = false
-	r.named += len(c.States) - before
-	if !c.Rest && r.passing {
-		r.passing = false
-		p.passed = append(p.passed, r)
+	r.startsSync = false
+	r.sentByKey += len(c.States) - before
+	if !c.Rest && r.syncing {
+		r.syncing = false
+		env.synced = append(env.synced, r)
 	}
-	if begun := k.now() - c.Since; c.Since > 0 && (p.begun == 0 || begun < p.begun) {
-		p.begun = begun
+	if changedAt := k.now() - c.Since; c.Since > 0 && (env.oldestChange == 0 || changedAt < env.oldestChange) {
+		env.oldestChange = changedAt
 	}
 }
 
@@ -287,7 +287,7 @@ func (k *Keeper) export(e ownership.Export) {
 	if e.Merge {
 		k.markStash(e.Partition)
 	}
-	box := k.boxes[e.To]
+	box := k.outboxes[e.To]
 	if box == nil {
 		return
 	}
@@ -295,76 +295,76 @@ func (k *Keeper) export(e ownership.Export) {
 	switch obsolete := box.fetches[e.Partition]; {
 	case e.Merge:
 		box.exports = append(box.exports, next)
-	case obsolete != nil: // its claim was given up, so the receiver would ignore it
+	case obsolete != nil: // the peer has abandoned the claim behind its earlier request, and would ignore that response
 		*obsolete = *next
 	default:
 		box.exports, box.fetches[e.Partition] = append(box.exports, next), next
 	}
-	box.poke()
+	box.notify()
 }
 
-func (k *Keeper) addExport(p *parcel, e *export) {
+func (k *Keeper) addExport(env *envelope, e *export) {
 	c := Chunk{Kind: Fetched, Partition: e.Partition, Epoch: e.Epoch, Seq: e.Seq, Number: e.Number, Start: e.cursor < 0}
-	before := len(p.states)
+	before := len(env.states)
 	switch {
 	case !e.Merge:
-		p.states, e.cursor = k.buckets.Export(e.Partition, e.cursor, p.room(), p.states)
+		env.states, e.cursor = k.buckets.Export(e.Partition, e.cursor, env.room(), env.states)
 	case k.older.withholds(e.Partition, e.To):
 		e.cursor = 0
 	default:
-		p.states, e.cursor = k.stash.Export(e.Partition, e.cursor, p.room(), p.states)
+		env.states, e.cursor = k.stash.Export(e.Partition, e.cursor, env.room(), env.states)
 	}
-	c.States = p.states[before:]
+	c.States = env.states[before:]
 	if e.Merge {
 		c.Kind = Merged
 		markAsCommon(&c)
 	}
 	c.End = e.cursor == 0
 	if c.End && e.Merge {
-		p.delivered = append(p.delivered, e)
+		env.delivered = append(env.delivered, e)
 	}
-	p.note.Chunks = append(p.note.Chunks, c)
+	env.note.Chunks = append(env.note.Chunks, c)
 }
 
-// heard takes an acknowledgement of the other node.
-func (k *Keeper) heard(box *outbox, h Heard) {
+// handleAck completes the messages that a peer has acknowledged, and starts the full syncs that it requests.
+func (k *Keeper) handleAck(box *outbox, ack Heard) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	box.incomplete, box.unsaved = h.Incomplete, h.Unsaved
-	k.machine.Acknowledged(k.now(), box.boot, h.Crowded)
-	for _, i := range h.Lost {
-		k.sendAnew(box, i, true)
+	box.incomplete, box.unsaved = ack.Incomplete, ack.Unsaved
+	k.machine.Acknowledged(k.now(), box.boot, ack.Crowded)
+	for _, i := range ack.Lost {
+		k.resync(box, i, true)
 	}
-	for len(box.flying) > 0 && box.flying[0].number <= h.Notes {
-		p := box.flying[0]
-		box.flying[0] = parcel{}
-		box.flying = box.flying[1:]
-		if p.loaded {
-			box.loads--
+	for len(box.inFlight) > 0 && box.inFlight[0].number <= ack.Notes {
+		env := box.inFlight[0]
+		box.inFlight[0] = envelope{}
+		box.inFlight = box.inFlight[1:]
+		if env.hasData {
+			box.dataInFlight--
 		}
-		if p.pass > 0 {
-			box.passes--
-			box.resting = k.now() + min(passPause*(k.now()-p.pass), maxPassPause)
+		if env.syncSentAt > 0 {
+			box.syncsInFlight--
+			box.nextSyncAt = k.now() + min(syncPauseFactor*(k.now()-env.syncSentAt), maxSyncPause)
 		}
-		k.settled(box, &p)
+		k.completeMessage(box, &env)
 	}
-	box.poke()
+	box.notify()
 }
 
-// settled does what had to wait until a parcel was acknowledged.
-func (k *Keeper) settled(box *outbox, p *parcel) {
-	if p.begun > 0 {
-		k.metrics.lagged(k.now(), k.now()-p.begun)
+// completeMessage records the lag of an acknowledged message, and tells the state machine which transfers it has finished.
+func (k *Keeper) completeMessage(box *outbox, env *envelope) {
+	if env.oldestChange > 0 {
+		k.metrics.observeLag(k.now(), k.now()-env.oldestChange)
 	}
-	if p.heard != nil {
-		p.heard()
+	if env.onAck != nil {
+		env.onAck()
 	}
-	for _, r := range p.passed {
+	for _, r := range env.synced {
 		if k.replicas[r.partition][r.index] == r {
 			k.eventLocked(func() []ownership.Effect { return k.machine.Copied(r.partition, box.boot) })
 		}
 	}
-	for _, e := range p.delivered {
+	for _, e := range env.delivered {
 		k.eventLocked(func() []ownership.Effect { return k.machine.Delivered(e.Partition, e.Number) })
 		k.markStash(e.Partition)
 	}

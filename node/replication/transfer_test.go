@@ -17,15 +17,15 @@ func TestRepeatedFetchReplacesTheQueuedOne(t *testing.T) {
 	const claimant = 2
 	k := New(Config{ID: "a", Boot: 1, Buckets: bucket.New(bucket.Config{Shards: 3, Passive: true}), Logger: slog.New(slog.DiscardHandler)})
 	box := &outbox{boot: claimant, fetches: map[int]*export{}}
-	k.boxes[claimant] = box
+	k.outboxes[claimant] = box
 	sent := func(claims ...uint64) (numbers []uint64) {
 		for _, claim := range claims {
 			for i := range 3 {
 				k.export(ownership.Export{To: claimant, Partition: i, Number: claim})
 			}
 		}
-		p, _ := k.next(box)
-		for _, c := range p.note.Chunks {
+		env, _ := k.nextMessage(box)
+		for _, c := range env.note.Chunks {
 			numbers = append(numbers, c.Number)
 		}
 		return numbers
@@ -38,23 +38,23 @@ func TestRepeatedFetchReplacesTheQueuedOne(t *testing.T) {
 	}
 }
 
-// A node that owns a partition itself ignores a pass. Once it has given the partition up, it asks for another one.
+// A node that owns a partition itself ignores a full sync. Once it has given the partition up, it asks for another one.
 func TestIgnoredPassIsRequestedAgain(t *testing.T) {
 	const owner = 2
 	k := New(Config{ID: "a", Boot: 1, Buckets: bucket.New(bucket.Config{Shards: 1, Passive: true, MaxGap: time.Hour}), Logger: slog.New(slog.DiscardHandler)})
 	k.SetView(members.View{{ID: "a", Boot: 1, State: members.Active, Self: true, Cleared: true}})
 	k.Missed(0, ownership.Epoch{})
-	h, newer := &hearing{boot: owner, ignored: map[int]bool{}}, ownership.Epoch{Counter: 8, Boot: owner}
-	pass := Note{Chunks: []Chunk{{Kind: Copied, Epoch: newer, Start: true, End: true}}}
-	lost := func() []int { return k.acknowledgement(h, 1, Note{Message: ownership.Beat{}}).Lost }
+	from, newer := &inbound{boot: owner, ignored: map[int]bool{}}, ownership.Epoch{Counter: 8, Boot: owner}
+	fullSync := Note{Chunks: []Chunk{{Kind: Copied, Epoch: newer, Start: true, End: true}}}
+	lost := func() []int { return k.acknowledgement(from, 1, Note{Message: ownership.Beat{}}).Lost }
 
-	k.deal(h, Note{Message: ownership.Hello{Members: []ownership.Member{{ID: "b", Boot: owner}}}})
-	k.deal(h, pass)
-	k.deal(h, Note{Message: ownership.Announce{Held: []ownership.Holding{{Epoch: newer}}}})
+	k.handleMessage(from, Note{Message: ownership.Hello{Members: []ownership.Member{{ID: "b", Boot: owner}}}})
+	k.handleMessage(from, fullSync)
+	k.handleMessage(from, Note{Message: ownership.Announce{Held: []ownership.Holding{{Epoch: newer}}}})
 	if got := lost(); !slices.Equal(got, []int{0}) {
 		t.Errorf("passes are requested for %v, want the ignored partition", got)
 	}
-	if k.deal(h, pass); len(lost()) > 0 {
+	if k.handleMessage(from, fullSync); len(lost()) > 0 {
 		t.Error("a pass is still requested after it has arrived")
 	}
 }
@@ -64,10 +64,10 @@ func TestTransferResumesSoonAfterADelayedMessage(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			k := newTimed(1, 0)
 			time.Sleep(time.Second)
-			box := &outbox{boot: 2, passes: 1, flying: []parcel{{number: 1, pass: k.now()}}}
+			box := &outbox{boot: 2, syncsInFlight: 1, inFlight: []envelope{{number: 1, syncSentAt: k.now()}}}
 			time.Sleep(took)
-			k.heard(box, Heard{Notes: 1})
-			if got := box.resting - k.now(); got != pause {
+			k.handleAck(box, Heard{Notes: 1})
+			if got := box.nextSyncAt - k.now(); got != pause {
 				t.Errorf("after a message that took %v, the transfer pauses for %v, want %v", took, got, pause)
 			}
 		})
