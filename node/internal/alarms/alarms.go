@@ -14,7 +14,7 @@ import (
 type Alarm[T any] struct {
 	value    T
 	due      time.Time
-	position int // in Clock.set, plus one
+	position int // its index in Clock.set plus one, or 0 if it is not set
 }
 
 // A Clock rings alarms. Its methods may be called concurrently.
@@ -30,7 +30,7 @@ type Clock[T any] struct {
 // New returns a clock that calls ring with the value of each alarm that is due. That function must not block or use the clock.
 func New[T any](ring func(T)) *Clock[T] { return &Clock[T]{ring: ring} }
 
-// Set sets an alarm that is not set.
+// Set schedules an alarm, which must not be scheduled already.
 func (c *Clock[T]) Set(a *Alarm[T], due time.Time, value T) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
