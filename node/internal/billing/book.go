@@ -1,9 +1,9 @@
-// Package billing records under which terms each quota has counted usage, so that an edit cannot lose billed usage in
-// silence (I18).
+// Package billing records the definitions (terms) under which each quota has counted usage, so that an edit of a limit
+// cannot lose billed usage unnoticed (I18).
 //
-// A bucket adopts the terms of whichever check reaches it, so the limits in force say nothing of what earlier ones have
-// done. The [Book] therefore has an era for each set of terms under which a limit was checked. Everything else follows
-// from comparing the eras with the terms in force:
+// A bucket adopts the definition of whichever check reaches it, so the current limits do not show what earlier ones have done to
+// it. The [Book] therefore records an era, a span of time, for each definition under which a limit was checked. Comparing the
+// eras with the current definition gives the gaps, the times for which a usage report may lack checks:
 //
 //   - Terms that conflict with a billed era put its usage at risk. That is an open gap until they are undone, and
 //     --protect-usage refuses them.
@@ -33,11 +33,12 @@ type Book struct {
 	limits func() *limits.Set
 	now    func() time.Time
 	hooks  Hooks
-	wake   chan struct{} // for Run
+	wake   chan struct{} // signals Run that it has work
 
 	current    atomic.Pointer[inForce]
-	hasChanges atomic.Bool // changed is not empty
-	// pins is the result of Billed, and is replaced when it changes. applied is the last value that the registry of limits has.
+	hasChanges atomic.Bool // whether the map changed has entries; readable without the lock
+	// pins has the definitions that --protect-usage keeps in force, by limit. The map is replaced on each change.
+	// applied is the last such map that the registry of limits has acted on.
 	pins, applied atomic.Pointer[map[string]limits.Terms]
 
 	mu           sync.Mutex // guards the fields below, and those of all watches that are not atomic
@@ -45,7 +46,7 @@ type Book struct {
 	changed      map[string]bool // the names that the next call of Changes returns
 	restored     map[string]bool // the quotas that have buckets on disk
 	mayBeBilled  map[string]bool // the limits whose histories are saved and sent even if they have no quota
-	joined       bool            // this node has had the edits of its cluster
+	joined       bool            // this node has received the cluster's edits of limits
 	assumesUsage bool            // see AssumeUsage
 	isAlone      bool            // see Hooks.Alone; as of the last check
 	isUrgent     bool            // a change should not wait for the next periodic write
@@ -57,22 +58,23 @@ type inForce struct {
 	watches map[string]*watch
 }
 
-// A watch follows one definition of a limit for as long as it is in force on this node.
+// A watch tracks the checks under one definition of a limit, for as long as that is in force on this node.
 type watch struct {
 	name    string
 	terms   limits.Terms
 	billing limits.Billing
 	since   int64
-	// counted and uncounted say that such a check has been recorded since the last poll, so further ones need no lock.
+	// Whether a check that a bucket counts, or one that none counts, has been recorded since the last poll. Further
+	// checks of the same sort then skip the lock.
 	counted, uncounted atomic.Bool
 
 	wasChecked  bool
 	wasLookedUp bool  // see findUsage
-	reopensAt   int64 // from when a check reopens its accepted era, or 0
+	reopensAt   int64 // from this date, a check undoes the acceptance of this definition's gap; 0 for none
 }
 
-// reopenAfter is how long a node may go on under terms whose era was accepted meanwhile, before that counts as new usage.
-// The edit that has discarded them may still be on its way.
+// reopenAfter is how long a node may keep checking under a definition whose usage an operator has discarded, before
+// that counts as new usage. The edit that replaces the definition may not have arrived yet.
 const reopenAfter = int64(time.Minute)
 
 // New returns an empty book. Both functions must not block. current returns the limits in force, and may be nil.
@@ -105,7 +107,7 @@ func (b *Book) Checked(set *limits.Set, name string, counted bool) {
 		return
 	}
 	w := b.current.Load().watches[name]
-	if w == nil || w.terms != e.Terms { // an edit has overtaken the check
+	if w == nil || w.terms != e.Terms { // the limit was edited after the check had read it
 		w = &watch{name: e.Limit, terms: e.Terms, billing: e.Billing()}
 	}
 	b.record(w, counted, now)
@@ -142,7 +144,7 @@ func (b *Book) follow() (now int64) {
 	for name, w := range before.watches {
 		if next.watches[name] != w {
 			b.advance(w, now)
-			b.markChanged(name) // so that other nodes get the exact end
+			b.markChanged(name) // so that other nodes learn exactly when the old definition ended
 		}
 	}
 	b.current.Store(next)
@@ -164,7 +166,7 @@ func (b *Book) newWatch(e *limits.Entry, previous *watch, now int64) *watch {
 	return w
 }
 
-// record enters a check into the era of a watch. The caller holds the lock.
+// record adds a check to the history of its limit, under the definition of w. The caller holds the lock.
 func (b *Book) record(w *watch, counted bool, now int64) {
 	e := b.eraOf(w, now)
 	e.Adopted = w.since
@@ -195,7 +197,7 @@ func (b *Book) record(w *watch, counted bool, now int64) {
 	}
 }
 
-// eraOf returns an era which says that the terms of a watch are in force now.
+// eraOf returns a record that the definition of w is in force now, to be merged into its limit's history.
 func (b *Book) eraOf(w *watch, now int64) *era {
 	e := &era{billing: w.billing, First: now, Last: now}
 	if w.billing.Quota.IsQuota() {
@@ -256,7 +258,7 @@ func (b *Book) Poll(joined bool, onQuota func(name string, first, discarded int6
 	}
 }
 
-// InUse reports whether any quota has been billed, or this node decides checks without a way to know.
+// InUse reports whether any quota has counted billed usage, or this node is isolated and so cannot rule that out.
 func (b *Book) InUse() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -8,11 +8,12 @@ import (
 	"github.com/tokenring/tokenring/node/limits"
 )
 
-// A History has what is known of one limit. It is saved on disk and in Redis, so a later release may only add fields.
+// A History lists the definitions under which one limit was checked, and the resets of its keys. It is saved on disk
+// and in Redis, so a later release may only add fields.
 type History struct {
 	Eras   []*era  `json:"eras"`             // at most one for each value of limits.Billing
 	Resets []reset `json:"resets,omitempty"` // sorted by period
-	// Created is when the limit became a quota. It may have no era as one, if it is unused or an earlier release has checked it.
+	// Created is when the limit became a quota. Eras may not show that, if it is unused or only an older release has checked it.
 	Created int64 `json:"created,omitempty"`
 }
 
@@ -22,15 +23,15 @@ type era struct {
 	Terms   limits.Terms `json:"terms,omitzero"`    // the latest definition of a quota
 	Defined int64        `json:"defined,omitempty"` // when Terms came into force
 
-	First       int64 `json:"first"`                 // its first check
+	First       int64 `json:"first"`                 // date of its first check
 	Adopted     int64 `json:"adopted,omitempty"`     // when it last came into force on a node that then had a check
 	Last        int64 `json:"last"`                  // when it was last in force after a check
-	Unprotected int64 `json:"unprotected,omitempty"` // the same on a node without --protect-usage
-	Uncounted   int64 `json:"uncounted,omitempty"`   // its last allowed check that no bucket has
+	Unprotected int64 `json:"unprotected,omitempty"` // like Last, but only for nodes without --protect-usage
+	Uncounted   int64 `json:"uncounted,omitempty"`   // date of the last check that was allowed, but counted in no bucket
 	Until       int64 `json:"until,omitempty"`       // when no report shows its usage any more
 
-	// Round counts how often the era was reopened, by a return to its terms after an acceptance. A node that has missed the
-	// acceptance stays in the old round, so it cannot bring the protection back.
+	// Round counts how often the limit has returned to this definition after an operator had accepted the loss of its
+	// usage. The higher round wins a merge, so a node that has missed an acceptance cannot undo it.
 	Round    int        `json:"round,omitempty"`
 	Accepted acceptance `json:"accepted,omitzero"`
 }
@@ -44,7 +45,7 @@ type acceptance struct {
 
 // A reset is the last reset of any key in one period.
 type reset struct {
-	Period int64  `json:"period"` // its begin
+	Period int64  `json:"period"` // start of the period
 	At     int64  `json:"at"`
 	By     string `json:"by,omitempty"`
 }
@@ -55,7 +56,7 @@ const editSpread = int64(2 * time.Second)
 // longestMonth bounds a monthly period, which a new billing day can lengthen.
 const longestMonth = 63 * 24 * time.Hour
 
-// readableUntil returns until when reports show a check of the date now.
+// readableUntil returns the date until which usage reports include a check that is made now.
 func readableUntil(t *limits.Terms, b limits.Billing, now int64) int64 {
 	if !b.Quota.IsQuota() {
 		return 0
@@ -134,8 +135,8 @@ func (h *History) isObsolete(now int64) bool {
 	return !h.has(matters)
 }
 
-// protected returns the era whose terms --protect-usage keeps in force, or nil. Of conflicting eras that is the oldest,
-// since the others stem from nodes that did not know of it. h may be nil.
+// protected returns the era whose definition --protect-usage keeps in force, or nil. If billed eras conflict, the
+// oldest wins, since the others come from nodes that did not know of it. h may be nil.
 func (h *History) protected(now int64) (oldest *era) {
 	if h == nil {
 		return nil
@@ -154,15 +155,15 @@ func (h *History) protected(now int64) (oldest *era) {
 	return oldest
 }
 
-// isReplaced reports whether nodes without protection have moved on from an era. Turning protection on must not undo that
-// edit, which would erase the usage since.
+// isReplaced reports whether nodes without --protect-usage have since used a definition that conflicts with e. Turning
+// the flag on must not undo that edit, which would erase the usage counted after it.
 func (h *History) isReplaced(e *era) bool {
 	return h.has(func(other *era) bool {
 		return other.Unprotected > e.Last+editSpread && e.billing.Conflict(other.billing) != ""
 	})
 }
 
-// risk returns the field in which the terms in force lose the billed usage of an era, or "".
+// risk returns the field of the current definition, that of w, whose change loses the era's billed usage, or "".
 func (e *era) risk(w *watch, now int64) string {
 	if !e.isBilled(now) {
 		return ""
@@ -213,7 +214,8 @@ func (e *era) hasShiftedPeriodOf(w *watch) bool {
 	return e.Terms.EndsPeriodOf(&w.terms, time.Unix(0, e.Adopted)) || w.terms.EndsPeriodOf(&e.Terms, time.Unix(0, e.Last))
 }
 
-// continuesIn reports whether the terms in force are those of a billed era, apart from the length of keep_usage.
+// continuesIn reports whether the era is billed, and the current definition bills in the same way, except for the
+// length of keep_usage.
 func (e *era) continuesIn(w *watch) bool {
 	return e.billing.Keep() > 0 && (e.billing.Conflict(w.billing) == "" || w.billing.Conflict(e.billing) == "")
 }

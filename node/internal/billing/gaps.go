@@ -50,10 +50,10 @@ func (b *Book) Gaps(name string) (all []usage.Interval) {
 		switch field := e.risk(w, now); {
 		case movesUsage(field): // the report may not even have the period that its reader expects
 			from, to = 0, now
-		case field != "" && hasUncounted: // without keep_usage, degraded checks are not owed
+		case field != "" && hasUncounted: // without keep_usage, checks that fail open are never counted
 			from, to = min(from, own.First), now
 		}
-		if now-to < editSpread { // the era may go on at another node, which sends its dates once per second
+		if now-to < editSpread { // another node may still use that definition, and reports so only once per second
 			to = now
 		}
 		if to != 0 {
@@ -87,7 +87,8 @@ func (b *Book) Erased() map[string]int64 {
 	return until
 }
 
-// AtRisk returns a gap for each era whose billed usage the limits in force lose. Such a limit may have no reports now.
+// AtRisk returns a gap for each earlier definition whose billed usage the current limits do not keep. That includes
+// limits that no longer have reports, such as deleted ones.
 func (b *Book) AtRisk() (all []usage.OpenGap) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -103,7 +104,7 @@ func (b *Book) AtRisk() (all []usage.OpenGap) {
 	return all
 }
 
-// explain returns the gap of an era that is at risk through a field.
+// explain returns the gap, with message and remedy, for billed usage that a change of the given field puts at risk.
 func (h *History) explain(e *era, w *watch, field string, now int64) usage.OpenGap {
 	change := "has another " + field
 	switch {
@@ -128,8 +129,8 @@ func (h *History) explain(e *era, w *watch, field string, now int64) usage.OpenG
 	return g
 }
 
-// IsAtRisk reports whether the terms of a limit lose its billed usage. Idle buckets must not adopt them then, so that
-// undoing the edit still saves their usage.
+// IsAtRisk reports whether the current definition of a limit would lose its billed usage. Idle buckets must not adopt
+// it then, so that undoing the edit still saves their usage.
 func (b *Book) IsAtRisk(name string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -157,10 +158,12 @@ func (b *Book) Accept(id, by, reason string) (usage.Interval, bool) {
 	return usage.Interval{}, false
 }
 
-// acceptSlack is how long an accepted era may go on, while a command saves its acceptance and then sends its edit.
+// acceptSlack is how far an acceptance reaches into the future. A command saves it before it sends its edit, so the old
+// definition stays in force a little longer.
 const acceptSlack = int64(5 * time.Second)
 
-// isCovered reports whether the acceptance of an era covers all of it. The slack is not for a node that adopts it anew.
+// isCovered reports whether an operator's acceptance covers the whole era. It does not if a node has switched to the
+// era's definition since, even within acceptSlack.
 func (e *era) isCovered() bool {
 	return e.Last <= e.Accepted.Covers && e.Adopted <= e.Accepted.Covers-acceptSlack
 }
@@ -174,14 +177,14 @@ func (b *Book) accept(name string, e *era, by, reason string, now int64) {
 	b.add(name, &accepted, now)
 }
 
-// FoundStrays records that a report has met buckets under other keys or in other partitions, for which it has no gap. An
-// earlier release has made that edit. With an era, the gap can be listed and accepted.
+// FoundStrays records that a report has found buckets left behind by an edit of secret or colocate_with, which an older
+// release has made without recording it. It adds a placeholder era, so that the gap can be listed and accepted.
 func (b *Book) FoundStrays(name string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := b.follow()
 	w := b.watchOf(name)
-	other := limits.Terms{Quota: w.terms.Quota, Secret: !w.terms.Secret} // any terms with other keys will do
+	other := limits.Terms{Quota: w.terms.Quota, Secret: !w.terms.Secret} // any definition that stores keys differently will do
 	b.add(name, &era{billing: other.Billing(), Terms: other, First: now, Last: now}, now)
 }
 

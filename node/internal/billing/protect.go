@@ -59,8 +59,8 @@ func (b *Book) updatePin(name string, now int64) {
 	b.signal()
 }
 
-// Enforce returns once the limits in force respect all usage in the book. Call it without any lock, after a Merge and
-// before the buckets of its sender are used.
+// Enforce makes the registry of limits apply --protect-usage to the latest billing history. Call it without any lock,
+// after merging a peer's history and before using that peer's buckets.
 func (b *Book) Enforce() {
 	if pins := b.pins.Load(); pins != b.applied.Load() && b.hooks.Protect {
 		b.hooks.OnBilled()
@@ -147,7 +147,7 @@ func (b *Book) unrecorded(again bool) (all []*watch) {
 		w.wasLookedUp = true
 		e := h.protected(now)
 		isRecorded := e != nil && e.billing == w.billing
-		// Without protection, the terms may be a mistake that no bucket has adopted yet, and must not get an era.
+		// Without --protect-usage, the definition may be a mistake that no bucket has adopted yet, so do not record it as used.
 		isTrusted := b.hooks.Protect || !h.isShared()
 		if !isRecorded && isTrusted {
 			all = append(all, w)
@@ -170,7 +170,7 @@ func (b *Book) Restored(name string) {
 	b.restored[name] = true
 }
 
-// Resume implements [limits.BilledUsage]. It gives an era to the buckets that an earlier release has saved.
+// Resume implements [limits.BilledUsage]. An older release saves no history, so this derives one from the limits of the last run.
 func (b *Book) Resume(lastRun *limits.Set) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -185,7 +185,7 @@ func (b *Book) Resume(lastRun *limits.Set) {
 		if !mayHaveBuckets {
 			continue
 		}
-		first := now // an assumption must not outrank the eras that are on record elsewhere
+		first := now // the oldest era gets protected, and an assumed one must not win against a recorded one
 		if b.restored[name] {
 			first = 1 // the earliest date
 		}

@@ -34,8 +34,8 @@ func (b *Book) history(name string) *History {
 	return b.histories[name]
 }
 
-// precision returns how exactly other nodes need the dates of an era that grow all the time. They only matter once the era
-// is a gap.
+// precision returns by how much the dates of an era in use must advance before they are sent again. They need to be
+// exact only once reports list the era as a gap.
 func (h *History) precision(e *era, now int64) time.Duration {
 	isHarmed := func(other *era) bool { return other.isBilled(now) && other.billing.Conflict(e.billing) != "" }
 	if e.isAccepted() || h.has(isHarmed) {
@@ -52,7 +52,7 @@ func (e era) rounded(step time.Duration) era {
 	return e
 }
 
-// Created sets History.Created of a limit, unless that is earlier.
+// Created records when a limit became a quota, unless an earlier date is known.
 func (b *Book) Created(name string, date int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -105,7 +105,7 @@ func (b *Book) Changes() []string {
 	return names
 }
 
-// Histories are those of several limits, by name.
+// Histories maps the names of limits to their histories.
 type Histories map[string]History
 
 // Export returns copies of the histories that includes selects, or of all if that is nil.
@@ -138,7 +138,7 @@ func (b *Book) Merge(all Histories) {
 		h.Eras = slices.DeleteFunc(slices.Clone(h.Eras), func(e *era) bool { return e == nil })
 		current := b.current.Load()
 		isDeleted := current.set != nil && current.watches[name] == nil
-		if isDeleted && b.histories[name] == nil && h.isObsolete(now) { // or the nodes would remind each other of it for ever
+		if isDeleted && b.histories[name] == nil && h.isObsolete(now) { // or nodes would keep sending it back to each other
 			continue
 		}
 		b.mayBeBilled[name] = true
