@@ -26,8 +26,8 @@ func New(after time.Duration) *Breaker { return &Breaker{start: time.Now(), afte
 // IsOpen reports whether calls should fail at once.
 func (b *Breaker) IsOpen() bool { return b.open.Load() }
 
-// WorkedUntil returns the time of the first failure after the last success, or now. A failure that no further call has
-// confirmed in time to open the breaker counts as over, since nothing probes a closed breaker.
+// WorkedUntil returns the time of the first failure after the last success, or now if there is none. It ignores an old
+// failure that has not opened the breaker, since no probe would ever clear that.
 func (b *Breaker) WorkedUntil(now time.Time) time.Time {
 	since := b.since.Load()
 	failedAt := b.start.Add(time.Duration(since - 1))
