@@ -2,7 +2,7 @@
 // one machine may have wrong, so every message between nodes carries the time of its sender.
 //
 // If most machines agree, their median counts. Otherwise, as between two nodes or at the first message of a join, a median would
-// be a guess. The time that has the best claim counts then, so a newcomer cannot move the time of a running cluster.
+// be a guess. The time with the highest [Trust] wins then, so a newcomer cannot move the time of a running cluster.
 package clocks
 
 import (
@@ -13,7 +13,7 @@ import (
 // Tolerance is how far apart two clocks may be and still agree.
 const Tolerance = 10 * time.Second
 
-// Agree reports whether two readings are of the same time.
+// Agree reports whether two clock readings differ by at most Tolerance.
 func Agree(a, b time.Duration) bool { return (a - b).Abs() <= Tolerance }
 
 // Trust ranks the corrected times of nodes. It is sent to other nodes, so its values are fixed.
@@ -21,8 +21,8 @@ type Trust uint8
 
 // The ranks.
 const (
-	Unproven  Trust = iota // only the machine says so; also the rank of releases that send none
-	InUse                  // usage has been counted by this time
+	Unproven  Trust = iota // only one system clock shows this time; also the value for releases that send no rank
+	InUse                  // usage has been counted with this clock
 	Confirmed              // most machines of a cluster have agreed on it
 	Refuted                // it is earlier than the time on the node's disk, and ranks lowest
 )
@@ -41,11 +41,11 @@ func (t Trust) IsProven() bool { return t == InUse || t == Confirmed }
 // different moments can be compared.
 type Reading struct {
 	Machine   time.Duration
-	Corrected time.Duration // by which the node decides
+	Corrected time.Duration // the time that the node uses for its decisions
 	Trust     Trust
 }
 
-// Choose returns the time by which a node should decide, in a cluster of so many nodes. It may not have heard from all.
+// Choose returns the time that a node should use, and its rank. nodes is the size of the cluster, of which peers may be a part.
 func Choose(own Reading, peers []Reading, nodes int) (time.Duration, Trust) {
 	if median, ok := majority(append([]Reading{own}, peers...), nodes); ok {
 		return median, Confirmed
@@ -71,8 +71,8 @@ func majority(all []Reading, nodes int) (median time.Duration, ok bool) {
 	return median, len(agreeing) > max(len(all), nodes, 2)/2
 }
 
-// outranks prefers the earlier of two equal claims, since a period then ends late instead of twice. Times that agree are not told
-// apart: each message is late by its transit, so nodes that followed each other would drift backwards.
+// outranks compares by Trust, and then prefers the earlier time, so that a period ends late instead of twice. Differences within
+// Tolerance do not count: network delay makes every peer seem behind, so the nodes would drift backwards together.
 func (r Reading) outranks(other Reading) bool {
 	if r.Trust != other.Trust {
 		return r.Trust.rank() > other.Trust.rank()
@@ -80,8 +80,8 @@ func (r Reading) outranks(other Reading) bool {
 	return r.Corrected < other.Corrected-Tolerance
 }
 
-// Outvoted reports whether a node that goes from one time to another was ahead by itself. If all clocks were set back instead, no
-// peer is there before the first node.
+// Outvoted reports whether a node sets its time back to one that a peer already uses, which means that its own clock
+// was ahead. If all clocks were set back together, the first node to follow finds no such peer.
 func Outvoted(from, to time.Duration, peers []Reading) bool {
 	return to < from-Tolerance && slices.ContainsFunc(peers, func(p Reading) bool { return Agree(p.Corrected, to) })
 }
