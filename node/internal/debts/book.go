@@ -31,7 +31,8 @@ type Book struct {
 	cancellations []Cancellation
 }
 
-// NewBook returns a book for so many debts of tokens, and as many of leases. If bytes is 0, only entries are bounded.
+// NewBook returns an empty book. The bounds apply separately to debts of tokens and of leases. If bytes is 0, only
+// entries are bounded.
 func NewBook(entries int, bytes int64) *Book {
 	return &Book{owed: map[owedID]Debt{}, most: amount{entries, cmp.Or(bytes, math.MaxInt64)}}
 }
@@ -52,8 +53,8 @@ type amount struct {
 // debtBytes is about the size of an entry of Book.owed without its key.
 const debtBytes = 512
 
-// An owedID names what is owed to a bucket: all tokens of the same worth together, one lease, its pause, or one
-// operation in doubt.
+// An owedID is the key under which debts are summed up. A bucket has separate entries for its tokens, each lease, its
+// pause, and each operation that was sent without a response.
 type owedID struct {
 	name, key string
 	pause     bool
@@ -61,10 +62,10 @@ type owedID struct {
 	period    bucket.PeriodID
 	op        bucket.OpID
 	slot      int64        // see Debt.slot
-	limit     bucket.Limit // of checks whose rate replaces that of the bucket, since it says how much time a token is worth
+	limit     bucket.Limit // set if the check brings its own rate, since tokens of different rates cannot be added up
 }
 
-// Owe remembers an operation, if it may be applied later.
+// Owe queues an operation for later delivery to its owner, unless it is of a kind that cannot be applied late.
 func (b *Book) Owe(t bucket.Take) { b.OweAs(t, false) }
 
 // OweAs is Owe for an operation that a store may have refused to write.
@@ -148,7 +149,7 @@ func (b *Book) Withdraw() iter.Seq[Debt] {
 	return maps.Values(owed)
 }
 
-// Done ends what Withdraw has begun.
+// Done reports that each debt from Withdraw has been delivered, dropped or added again.
 func (b *Book) Done() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

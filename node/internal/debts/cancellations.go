@@ -7,8 +7,9 @@ import (
 	"github.com/tokenring/tokenring/node/internal/dedup"
 )
 
-// A Cancellation asks the receiver of a take in doubt, whose check was denied, whether it has counted. It is not known to
-// stand for any usage, so it has its own bound, and Len, Dropped and Unbilled leave it out.
+// A Cancellation undoes a take that got no response and whose check was denied: it asks the receiver whether the take
+// has counted, so that it can be refunded. It is not known usage, so it has its own bound, and Len, Dropped and
+// Unbilled leave it out.
 type Cancellation struct {
 	Of Debt // the take, dated when it was first sent
 }
@@ -16,7 +17,7 @@ type Cancellation struct {
 // MaxCancellations is how many cancellations a book keeps. It drops further ones.
 const MaxCancellations = 4096
 
-// Cancel remembers to cancel a take that was first sent at a time.
+// Cancel queues the cancellation of a take. sent is when the take was first sent.
 func (b *Book) Cancel(t bucket.Take, sent time.Time) {
 	b.AddCancellation(Cancellation{Of: Debt{Take: t, OwedAt: sent, Expires: sent.Add(dedup.DoubtFor)}})
 }
@@ -39,8 +40,8 @@ func (b *Book) WithdrawCancellations() []Cancellation {
 	return all
 }
 
-// Refund owes the refund of a cancelled take that has counted in a period. It is dated like the take, so that it has no
-// effect after a reset, and reaches the report of a billed period that has ended.
+// Refund queues the refund of a cancelled take that has counted in a period. It is dated like the take, so that it has
+// no effect after a reset, and reaches the report of a billed period that has ended.
 func (b *Book) Refund(c Cancellation, period bucket.PeriodID) {
 	t := c.Of.Take
 	t.Cost = -t.Cost

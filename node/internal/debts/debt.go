@@ -12,21 +12,21 @@ import (
 // limit. So the debt of a window, or of a rate with max_wait or lockout, ages while it is owed. So does that of any rate
 // which a full store has refused, or the debts of a flood would fill it again and again.
 
-// A Debt is the sum of some owed operations.
+// A Debt is the sum of operations on one bucket that this node has yet to deliver to the owner.
 type Debt struct {
 	bucket.Take
 	operations uint64
 	OwedAt     time.Time // when the last of them was owed
 	first      time.Time // when the first of them was owed
-	Expires    time.Time // if it is in doubt
+	Expires    time.Time // when retries end, if it was sent and got no response
 	drained    time.Time // up to which refill has been subtracted from Cost
 	Refused    bool      // the store could not write it
 }
 
-// windowSlots is how many debts the hits of one window's length are summed into. Each is dated by its last hit.
+// windowSlots is the number of time slots per window. Owed hits in one slot form one debt, dated by the last hit.
 const windowSlots = 256
 
-// slot returns the part of time to which the debt of a window or of a billed quota belongs, or 0.
+// slot returns the time slot within which debts may be summed up: the period of a billed quota, a slice of a window, or else 0.
 func (d *Debt) slot() int64 {
 	if d.Billed() {
 		return int64(d.Limit.PeriodAt(d.OwedAt))
@@ -37,8 +37,8 @@ func (d *Debt) slot() int64 {
 	return d.OwedAt.UnixNano() / int64(d.Limit.FillTime()/windowSlots)
 }
 
-// Drain subtracts the tokens that have refilled by now, at the share of one of so many nodes. It reports whether that has
-// paid the debt. An operation in doubt stays as it was sent.
+// Drain reduces the debt by the tokens that this node's share of the limit (1/nodes) has refilled by now, and reports
+// whether nothing is left. An operation that was sent without a response must be retried unchanged.
 func (d *Debt) Drain(now time.Time, nodes int) (paid bool) {
 	switch fate := kinds.RowOf(d.Limit).Debt; {
 	case d.Pause > 0:

@@ -11,7 +11,7 @@ func (l Listener) onDelivery(receiver uint64, age time.Duration) { l(receiver, a
 // A Delivery sums up the debts that one node has applied or stashed.
 type Delivery struct{ age time.Duration }
 
-// Add adds a debt. Only those count that usage reports would miss.
+// Add includes a debt in the delivery, if it is billed usage.
 func (v *Delivery) Add(d *Debt) {
 	if d.isBilledUsage() {
 		v.age = max(v.age, time.Since(d.first))

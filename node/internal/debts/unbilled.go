@@ -13,7 +13,7 @@ type unbilled struct {
 	owed, paying, dropped dates
 }
 
-// dates has an omission for each cause, which is one without its dates.
+// dates has the time span of missing usage for each cause. The key is the omission with From and To cleared.
 type dates map[bucket.Omission]bucket.Omission
 
 // apart is the time after which a drop begins a new omission instead of extending the last one.
@@ -31,7 +31,7 @@ func (all *dates) add(o bucket.Omission) {
 	(*all)[id] = o
 }
 
-// omission returns why a debt is missing from reports, without an end.
+// omission describes the debt as usage that reports lack. To is left 0.
 func (d *Debt) omission(reason string) bucket.Omission {
 	o := bucket.Omission{Name: d.Name, Reason: reason, From: d.first.UnixNano()}
 	switch {
@@ -43,7 +43,7 @@ func (d *Debt) omission(reason string) bucket.Omission {
 	return o
 }
 
-// isBilledUsage is Billed without refunds. A refund may wait for a take in doubt, and hides no check.
+// isBilledUsage is Billed without refunds, since an undelivered refund leaves no check missing from a report.
 func (d *Debt) isBilledUsage() bool { return d.Billed() && d.Cost > 0 }
 
 func (b *Book) noteOwed(d *Debt) {
@@ -52,7 +52,7 @@ func (b *Book) noteOwed(d *Debt) {
 	}
 }
 
-// Drop gives a debt up, for a reason that usage reports know.
+// Drop gives up delivering a debt. reason is the usage.Reason under which reports list the loss.
 func (b *Book) Drop(d Debt, reason string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -68,7 +68,7 @@ func (b *Book) drop(d *Debt, reason string) {
 	}
 }
 
-// Unbilled returns the dates of the billed debts that were dropped, and without an end of those that are still owed.
+// Unbilled returns the time spans of billed usage that this node has dropped or still owes. To is 0 for the latter.
 func (b *Book) Unbilled() (all []bucket.Omission) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
