@@ -14,9 +14,9 @@ import (
 type receipt uint8
 
 const (
-	unseen     receipt = iota // or denied or withheld, which changes nothing
+	unseen     receipt = iota // not received yet, or decided without changing the bucket
 	applied                   // or about to be, earlier in the same message
-	redeemable                // applied, and see bucket.Outcome.Redeemable
+	redeemable                // applied, and an earlier refund may still offset it: see bucket.Outcome.Redeemable
 	declined                  // the sender may have given the operation to another owner, or has cancelled it
 )
 
@@ -29,7 +29,7 @@ const (
 	maxStreams = 8192
 )
 
-// Receipts has a receiptBook for each stream of ids.
+// Receipts remembers which operations this node has applied, for each sender's stream of ids.
 type Receipts struct {
 	moved func(error) bool
 
@@ -66,8 +66,8 @@ const (
 	Forgotten         // its id is too old to know
 )
 
-// Once passes the leading takes that have not been applied to decide, and returns how many these are. If that is 0, the verdict
-// is that of the first take. For Applied, decide has got that take without its cost.
+// Once calls decide with the longest prefix of takes that are new, and returns its length. If that is 0, the verdict says why the
+// first take is not new. For Applied, decide is still called with that take at cost 0, to fill in its outcome.
 func (r *Receipts) Once(takes []bucket.Take, outs []bucket.Outcome, decide func([]bucket.Take, []bucket.Outcome)) (int, Verdict) {
 	first := slices.IndexFunc(takes, func(t bucket.Take) bool { return t.ID.Seq != 0 })
 	if first < 0 {
@@ -103,7 +103,7 @@ func (r *Receipts) Cancel(id bucket.OpID) (wasApplied bool) {
 	return book.decline(id.Seq)
 }
 
-// decline refuses an id for good, unless it has been applied, which it reports.
+// decline makes sure that an operation is never applied in future, and reports whether it has been applied already.
 func (b *receiptBook) decline(seq uint64) (wasApplied bool) {
 	p := b.page(seq)
 	if seq == 0 || p == nil {
@@ -142,8 +142,8 @@ func (b *receiptBook) hasDeclined(stream uint64, takes []bucket.Take) bool {
 	return false
 }
 
-// repeat decides a take that has been applied, without its cost. A charge of nothing says whether the bucket is in debt, as the first
-// response did.
+// repeat produces the response to a duplicate, by deciding it at cost 0. For a charge, that still shows whether the
+// bucket is overdrawn, as the first response did.
 func (p *receiptPage) repeat(t bucket.Take, outs []bucket.Outcome, decide func([]bucket.Take, []bucket.Outcome)) {
 	t.Cost, t.Applied = 0, t.Cost
 	wouldRedeem := t.Charge && t.Age > 0 && t.Limit.IsQuota()

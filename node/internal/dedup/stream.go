@@ -10,11 +10,11 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// How long an operation in doubt is sent again. Receivers remember ids for longer.
+// How long an operation that got no response is retried. Receivers remember ids for longer.
 const (
 	DoubtFor            = time.Minute
-	BilledDoubtFor      = 24 * time.Hour  // if a usage report would miss it, and its receiver is a node that may return
-	OlderBilledDoubtFor = 9 * time.Minute // the same for a node of 72a1f5d, which remembers ids for ten minutes
+	BilledDoubtFor      = 24 * time.Hour  // for billed usage, if its receiver is a node that may return
+	OlderBilledDoubtFor = 9 * time.Minute // the same for a node of v0.4.0, which remembers ids for ten minutes
 )
 
 // A Stream numbers the operations for one receiver.
@@ -26,8 +26,8 @@ type Stream struct {
 // NewStream returns a stream with a random id.
 func NewStream() *Stream { return &Stream{id: rand.Uint64() | 1} }
 
-// Number gives a new id to each take that is not in doubt and would count twice if it were repeated. Plain takes get one
-// only if all is set.
+// Number gives an id to each take that would count twice if it were repeated. Retries keep the id that they have. Plain
+// takes get one only if all is set.
 func (s *Stream) Number(takes []bucket.Take, to uint64, all bool) {
 	seq := s.last.Add(uint64(len(takes))) - uint64(len(takes))
 	for i := range takes {
