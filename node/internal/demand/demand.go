@@ -9,8 +9,8 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// Tracker tells a multi-limit check whether tokens may be short. It is only a hint: buckets that share a slot cost a round
-// trip, and a shortage that it misses costs another attempt.
+// A Tracker tells a multi-limit check whether a bucket may run out of tokens. It is only a hint: a hash collision costs
+// an extra round trip, and a missed shortage costs a retry.
 type Tracker struct {
 	seed  maphash.Seed
 	start time.Time
@@ -20,12 +20,13 @@ type Tracker struct {
 	}
 }
 
-// A Slot names the slot of a bucket. It is never 0.
+// A Slot is a bucket's index in the tracker's hash table. It is never 0.
 type Slot uint16
 
-// A large bucket is presumed to have a reserve, unless a response has shown otherwise within LowFor.
+// A large bucket is presumed to have a fraction of its burst left, its reserve, unless a response has shown otherwise
+// within LowFor.
 const (
-	reserveShare = 8   // the reserve is one in so many tokens of the burst
+	reserveShare = 8   // the reserve is the burst divided by this
 	reserveTakes = 100 // a bucket is large if its reserve covers so many takes
 	LowFor       = time.Minute
 )
@@ -56,5 +57,5 @@ func (d *Tracker) Reserve(slot Slot, burst, cost int64, at time.Time) int64 {
 // Add adds to the tokens that checks in flight want of a bucket.
 func (d *Tracker) Add(slot Slot, tokens int64) { d.slots[slot].wanted.Add(tokens) }
 
-// Wanted returns the sum of Add.
+// Wanted returns how many tokens of a bucket the checks in flight want.
 func (d *Tracker) Wanted(slot Slot) int64 { return d.slots[slot].wanted.Load() }
