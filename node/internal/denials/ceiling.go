@@ -20,8 +20,8 @@ const watchedFor = 10 * time.Second
 type meter struct {
 	used      float64 // tokens, as of countedAt; they refill at the limit's average rate
 	countedAt time.Duration
-	activeAt  time.Duration // of the key's last denial, or of a later operation that a failure policy has allowed
-	denials   int           // since the last known refund or reset, up to FloodAfter
+	activeAt  time.Duration // time of the key's last denial, or of a later operation that a failure policy has allowed
+	denials   int           // number of denials since the last known refund or reset, up to FloodAfter
 	last      reading       // the latest report of the owner
 }
 
@@ -46,7 +46,7 @@ func refill(l bucket.Limit, d time.Duration) float64 {
 	return float64(l.Burst()) * float64(d) / float64(l.FillTime())
 }
 
-// ceiling returns the most tokens that a meter may have.
+// ceiling returns the most tokens that failure policies may allow for a recently denied key, apart from the refill.
 func ceiling(l bucket.Limit) float64 {
 	capacity := float64(l.Burst())
 	if l.IsQuota() {
@@ -90,8 +90,8 @@ func (d *Recent) CountAllowed(t *bucket.Take) {
 	}
 }
 
-// IsCounting reports whether any key may have a count. That begins with a failure, and lasts while such a key keeps being
-// denied. It takes no lock.
+// IsCounting reports whether CountAllowed may have a live count for any key. Counts begin when an owner fails, and last
+// while their keys keep being denied. It takes no lock.
 func (d *Recent) IsCounting(at time.Time) bool {
 	return d.metersEnd.isSet() && !d.metersEnd.hasPassed(at.Sub(d.start))
 }

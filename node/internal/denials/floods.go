@@ -16,15 +16,15 @@ import (
 // Its denial then holds for FloodTTL, or until its next token refills. Nothing needs to be invalidated: tokens
 // that are refunded through another node, or a new limit, count a moment later.
 //
-// Recent remembers single denials as well, in less memory and without their numbers. It only counts when the
-// owner times out.
+// In contrast, Recent also remembers single denials, without the details of the response, and is used only if the owner
+// times out.
 type Floods struct {
 	seed  maphash.Seed
 	start time.Time
 	slots [1 << 10]atomic.Pointer[flood] // by the hash of the bucket; each has the flood that was seen last
 }
 
-// So many denials within this time are a flood.
+// FloodAfter denials of one bucket within FloodTTL are a flood.
 const (
 	FloodAfter = 10
 	FloodTTL   = 100 * time.Millisecond
@@ -35,11 +35,11 @@ type flood struct {
 	id      bucketID
 	version uint64 // of the rule
 	limit   bucket.Limit
-	cost    int64 // that was denied last
+	cost    int64 // cost of the last denied check
 	denied  int   // how many checks in a row, from begin on
 	// The times count from Floods.start.
 	begin, at, until time.Duration
-	decision         bucket.Outcome // at the time at
+	decision         bucket.Outcome // the last denial; its durations count from at
 	node             string         // id of the owner
 }
 
@@ -50,7 +50,7 @@ func (f *Floods) slot(t *bucket.Take) *atomic.Pointer[flood] {
 	return &f.slots[hashOf(f.seed, t)%uint64(len(f.slots))]
 }
 
-// of returns the flood in a slot if it is one of the bucket of a take, under the same rule.
+// of returns the flood in a slot, or nil if that belongs to another bucket or rule than t.
 func (f *Floods) of(slot *atomic.Pointer[flood], t *bucket.Take) *flood {
 	now := slot.Load()
 	if now != nil && now.version == t.Version && now.limit == t.Limit && now.id == (bucketID{t.Name, t.Key}) {
@@ -65,12 +65,12 @@ func (f *Floods) Add(t *bucket.Take, o *bucket.Outcome, node string) {
 	next := &flood{version: t.Version, limit: t.Limit, cost: t.Cost, denied: 1, begin: now, at: now, decision: *o, node: node}
 	switch before := f.of(slot, t); {
 	case before == nil:
-		next.id = bucketID{strings.Clone(t.Name), strings.Clone(t.Key)} // they may be parts of a whole request
+		next.id = bucketID{strings.Clone(t.Name), strings.Clone(t.Key)} // a substring would keep its whole request in memory
 	case now-before.begin < FloodTTL:
 		next.id = before.id
 		next.begin = before.begin
 		next.denied = before.denied + 1
-	case before.until > 0 && now-before.until < FloodTTL: // it goes on
+	case before.until > 0 && now-before.until < FloodTTL: // the flood continues after the cached denial has expired
 		next.id, next.denied = before.id, FloodAfter
 	default:
 		next.id = before.id

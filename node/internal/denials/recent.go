@@ -59,10 +59,10 @@ type denial struct {
 	retry   time.Duration // when the bucket may allow this cost again
 	// confirmed is when the bucket's replica last denied too, or 0.
 	confirmed time.Duration
-	meter     // outlasts the denial
+	meter     // keeps counting after the denial has expired
 }
 
-// anyBurst is the burst of a denial by a lock, which holds for every plan, cost and wait.
+// anyBurst is the value of denial.burst for a locked key, which is denied whatever its plan, cost or wait.
 const anyBurst = math.MaxInt64
 
 // TTL is how long a denial is remembered after the client was last denied.
@@ -161,7 +161,7 @@ func (d *Recent) Add(t *bucket.Take, o *bucket.Outcome, sent time.Time, took tim
 		e = s.oldest()
 		*e = denial{hash: hash}
 	}
-	if !e.covers(t.Limit, cost-1, now) { // otherwise the denial of a smaller cost says more
+	if !e.covers(t.Limit, cost-1, now) { // otherwise keep the cached denial of a smaller cost, which covers more checks
 		e.burst, e.cost, e.retry = burst, cost, retry
 		e.confirmed = 0
 	}
@@ -188,7 +188,7 @@ func extentOf(t *bucket.Take, o *bucket.Outcome, now time.Duration) (burst, cost
 	return t.Limit.Burst(), cost, retry
 }
 
-// confirmedFor is how long the denial of a replica spares it further questions. Changes reach a replica about that often.
+// confirmedFor is how long a replica's denial is reused without querying it again. Changes reach a replica about that often.
 const confirmedFor = 20 * time.Millisecond
 
 // AddFromReplica learns from the verdict of a replica. A replica lags, so it disproves only a denial that it has confirmed before.

@@ -6,8 +6,8 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// Refunds and resets can go through any node, so the count of ceiling.go can be too high. But the bucket can be too full, since it
-// misses takes that have failed open. A node settles that doubt by how the client behaves:
+// The count in ceiling.go can be too high, since it misses refunds and resets that go through other nodes. The owner's
+// usage can be too low, since it misses takes that have failed open. Which one a node believes depends on the client:
 //
 //   - An ordinary client's count holds only until the owner works again.
 //   - A client with FloodAfter denials keeps its count, or it would get the same tokens in each stall of the owner. It is
@@ -15,11 +15,11 @@ import (
 
 // A reading is the usage that a bucket has reported. Its times count from Recent.start.
 type reading struct {
-	usage, taken       float64 // tokens in all, and those of the operation that got the report
+	usage, taken       float64 // the bucket's used tokens, and the part of them that this operation took
 	sentAt, receivedAt time.Duration
-	fullAt             time.Duration // at the earliest, without a refund
+	fullAt             time.Duration // the earliest time at which the bucket can be full without a refund
 	owner              uint64        // incarnation; 0 for a replica
-	isReplicated       bool          // the owner has worked for TTL since, so its replica does not just lag
+	isReplicated       bool          // the owner has stayed healthy for TTL since, so its replica must have this usage
 }
 
 // setUsage completes a reading, which has its times, with the outcome of a take.
@@ -59,7 +59,7 @@ func (r *reading) refundedSince(earlier *reading, l bucket.Limit) float64 {
 // isFlooded reports whether the key's client ignores its denials.
 func (m *meter) isFlooded() bool { return m.denials >= FloodAfter }
 
-// forget clears the count, and makes the client an ordinary one.
+// forget clears the counts of tokens and denials, so that the client no longer counts as flooding.
 func (m *meter) forget() { m.used, m.denials = 0, 0 }
 
 // remember keeps the owner's reading for the comparison with later ones.
@@ -75,7 +75,7 @@ func (m *meter) remember(l bucket.Limit, r *reading) {
 	m.last = *r
 }
 
-// followOwner learns from an operation that the owner has allowed.
+// followOwner records an operation that the owner has allowed, and clears the count if it reveals a refund or reset.
 func (m *meter) followOwner(t *bucket.Take, r *reading) {
 	if r.owner != m.last.owner {
 		m.last = reading{} // a failover can lose the last takes
@@ -86,7 +86,7 @@ func (m *meter) followOwner(t *bucket.Take, r *reading) {
 	m.remember(t.Limit, r)
 }
 
-// followReplica learns from a dry run that the replica has allowed.
+// followReplica clears the count if a dry run on the replica reveals a refund or reset.
 func (m *meter) followReplica(l bucket.Limit, r *reading) {
 	if m.last.isReplicated && r.refundedSince(&m.last, l) > margin(l) {
 		m.forget()
@@ -94,7 +94,8 @@ func (m *meter) followReplica(l bucket.Limit, r *reading) {
 	}
 }
 
-// OwnerWorked records up to which time a key's owner has worked. That clears an earlier count of an ordinary client.
+// OwnerWorked records until when a key's owner was healthy. Tokens that failure policies allowed before then no longer
+// count against the key, unless its client is flooding.
 func (d *Recent) OwnerWorked(t *bucket.Take, until time.Time) {
 	s, hash := d.set(t)
 	s.mu.Lock()
