@@ -11,7 +11,7 @@ import (
 type Case struct {
 	Purpose Purpose
 	Op      bucket.Op
-	DryRun  bool // the peek wants the verdict of a take
+	DryRun  bool // a peek that asks whether a take would be allowed
 	Waits   bool // the caller accepts a reservation
 
 	Policy     limits.Policy
@@ -71,7 +71,7 @@ type Debt uint8
 // The debts.
 const (
 	Nothing  Debt = iota
-	IfShared      // if the share has given the tokens
+	IfShared      // only if the tokens came from this node's share of the limit
 	IfAllowed
 	Always
 )
@@ -95,7 +95,7 @@ func (c Case) responder() Responder {
 		return Share
 	case c.Exhausted && c.deniable():
 		return Deny
-	case c.FailedOver && c.Op != bucket.OpTake: // the peek gives the whole verdict on a charge
+	case c.FailedOver && c.Op != bucket.OpTake: // only a take needs the policy; Exhausted has decided the rest
 		return Allow
 	case c.Policy == limits.Deny && c.deniable():
 		return Deny
@@ -140,7 +140,7 @@ func (c Case) debt(by Responder) Debt {
 // A Verdict is what a responder has said.
 type Verdict struct {
 	Allowed bool
-	Shared  bool // the share has given the tokens
+	Shared  bool // the tokens came from this node's share of the limit
 }
 
 // Owes reports whether the operation is owed after a verdict.
