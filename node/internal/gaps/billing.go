@@ -8,13 +8,13 @@ import (
 	"github.com/tokenring/tokenring/node/usage"
 )
 
-// This file has what the register knows of the life of quotas: the book of their terms, which it carries to other nodes
-// and to the disk, and the date at which its records begin.
+// This file connects the register with the billing history of quotas (billing.Book), which it sends and saves with its
+// own data. It also tracks the date at which the cluster's records begin.
 
-// Carry makes a book travel with the register. Call it before any other method.
+// Carry sets the billing history that is sent and saved with the register. Call it before any other method.
 func (r *Register) Carry(b *billing.Book) { r.book = b }
 
-// collectBook gives a version to the changes of the book.
+// collectBook gives each changed billing history a new version of the register, so that it gets sent and saved.
 func (r *Register) collectBook() {
 	for _, name := range r.book.Changes() {
 		r.version++
@@ -30,8 +30,8 @@ func (r *Register) historiesAfter(after Version) billing.Histories {
 	return r.book.Export(func(name string) bool { return r.historyChanged[name] > after })
 }
 
-// factsToSend returns the facts for a message, or nil if they are not due. Releases without a book must not call a damaged
-// report complete, beside this node or after a rollback, so they get what edits have erased as omissions.
+// factsToSend returns the facts for a message, or nil if they are not due. It adds the usage that edits have erased, as
+// omissions. Older releases ignore the billing history, and would otherwise call such a report complete.
 func (r *Register) factsToSend(areDue, bookChanged bool) *facts {
 	if !areDue && !bookChanged {
 		return nil
@@ -48,8 +48,8 @@ func (r *Register) factsToSend(areDue, bookChanged bool) *facts {
 	return &f
 }
 
-// noteQuota tells the book of a quota in another register, which may be that of a release without a book. created is the
-// date of the last status before the quota existed, if that is known.
+// noteQuota adds a quota from another node's register to the billing history, which an older release does not send.
+// created is the date of the last status before the quota existed, if that is known.
 func (r *Register) noteQuota(name string, created int64) {
 	existedBy := r.date()
 	if created > minDate {
@@ -58,7 +58,7 @@ func (r *Register) noteQuota(name string, created int64) {
 	r.book.Created(name, existedBy)
 }
 
-// editGaps returns what a report may lack because of the terms that its limit has had.
+// editGaps returns what a report may lack because of earlier definitions of its limit.
 func (r *Register) editGaps(s usage.Scope) []usage.Interval {
 	all := r.book.Gaps(s.Limit)
 	g, created := r.discardOf(s.Limit), r.facts.Created[s.Limit]
@@ -78,7 +78,7 @@ func (r *Register) CountedSince() int64 {
 	return max(r.facts.Began, r.facts.Wiped)
 }
 
-// firstRecord returns the begin of the oldest run, or the date of buckets that a release without a register has saved.
+// firstRecord returns the start of the oldest run, or the date of buckets that a release without a register has saved.
 func (r *Register) firstRecord() int64 {
 	first := earliest(r.self.Began, r.countedAt)
 	for _, x := range r.runs {

@@ -14,7 +14,7 @@ import (
 // This file judges billed operations that were sent without a response. They are retried for as long as their receiver may
 // return. If it has failed instead, its own gap covers those that were in flight then.
 
-// DoubtOf returns the doubt about operations that this node has sent to a run since a date.
+// DoubtOf describes the operations that this node has sent to receiver since a date, without getting a response.
 func (r *Register) DoubtOf(receiver uint64, from int64) Doubt {
 	d := Doubt{Receiver: receiver, From: from, Age: r.date() - from}
 	if x := r.runs[receiver]; x != nil {
@@ -23,25 +23,26 @@ func (r *Register) DoubtOf(receiver uint64, from int64) Doubt {
 	return d
 }
 
-// An abandoned has the operations of one limit that were given up while in doubt at one run. They are judged anew with each
-// query, since a run that seemed to have crashed may return.
+// An abandoned has the operations of one limit that got no response from one receiver, and are no longer retried. Their
+// gap is computed for each query, since a receiver that seemed to have crashed may return.
 type abandoned struct {
 	Doubt
 	Name string `json:"n"`
 	To   int64  `json:"t"`
 }
 
-// span returns the dates between which the operations may have counted. Their own dates are those of their timeouts.
+// span returns the dates between which the operations may have counted. It begins before From, which is when the first
+// one timed out.
 func (a abandoned) span() (from, to int64) { return a.From - crashWindow, a.To + endMargin }
 
-// Abandon records that operations in doubt were given up.
+// Abandon records that this node has stopped retrying operations that got no response.
 func (r *Register) Abandon(o bucket.Omission) {
 	from := r.DoubtOf(o.Receiver, o.From).From
 	r.abandon(abandoned{Doubt{Receiver: o.Receiver, From: from}, o.Name, from + o.To - o.From})
 }
 
 func (r *Register) abandon(a abandoned) {
-	if r.runs[a.Receiver] == nil { // so its end is not on record
+	if r.runs[a.Receiver] == nil { // without a record of the receiver, the gap cannot be judged later
 		reason := usage.Lost
 		if r.metOlderRelease { // the receiver may have run a release without a register
 			reason = usage.Crash
@@ -89,7 +90,7 @@ func (r *Register) gapOfAbandoned(a abandoned) gap {
 // inFlightOf returns the gaps for the operations that a live run still retries to runs that have failed. The gap of a receiver is not
 // enough, since an operation may have been sent after the receiver's end.
 func (r *Register) inFlightOf(x *run) (all []gap) {
-	if x.Uptime == 0 && x.Owed != 0 { // 72a1f5d does not list its doubts, and soon drops them
+	if x.Uptime == 0 && x.Owed != 0 { // v0.4.0 does not list its doubts, and soon drops them
 		return []gap{{Interval: usage.Interval{Reason: usage.Crash, From: x.Owed - crashWindow, To: x.Seen}}}
 	}
 	for _, d := range x.Doubts {
@@ -126,7 +127,7 @@ func (r *Register) DoubtFor(boot uint64, isMember bool) time.Duration {
 		return dedup.DoubtFor
 	case !x.connected && r.isOver(x):
 		return 0
-	case !x.connected && r.end(x) != 0: // a run that is stopping still responds, and a witness can be wrong
+	case !x.connected && r.end(x) != 0: // a stopping node still responds, and a reported crash can be a mistake
 		return dedup.DoubtFor
 	case x.Uptime == 0:
 		return dedup.OlderBilledDoubtFor
@@ -145,11 +146,11 @@ func (r *Register) LeavesDoubts() bool {
 	return slices.ContainsFunc(r.self.Doubts, func(d Doubt) bool { return !r.wasInFlight(d) })
 }
 
-// AllStopped reports whether no other run that this one hears from takes checks.
+// AllStopped reports whether all connected peers have stopped taking checks.
 func (r *Register) AllStopped() bool { return !r.hasPeers() }
 
-// MayStop reports whether this run can end without leaving others in doubt, by their statuses since a monotonic time. If the whole
-// cluster stops, they must have stopped too, so that each saves how the others have ended.
+// MayStop reports whether each peer has confirmed, in a status received after since, that it awaits no response from this node.
+// If the whole cluster stops (together), they must have stopped too, so that each saves how the others have ended.
 func (r *Register) MayStop(since time.Duration, together bool) bool {
 	for _, x := range r.runs {
 		if !x.connected || x.Uptime == 0 {

@@ -33,7 +33,7 @@ func (r *Register) evidenceOf(x *run) evidence {
 		lateSince:      r.lateUsageAtRisk(x),
 		owedSince:      x.Owed,
 		oldDebts:       r.leftOldDebts(x),
-		// A debt may have moved to the stash after the last write, and no further.
+		// Undelivered usage may have moved to the stash after the last save, and never reached another node.
 		oldUsageUnsaved: x.SavedOverdue && x.Exposed,
 	}
 	if x.isNearEnd(x.saved()) {
@@ -59,7 +59,7 @@ func (r *Register) successor(x *run) (next *run) {
 	if x.Successor != 0 {
 		return r.runs[x.Successor]
 	}
-	for _, y := range r.runs { // those of 72a1f5d do not set Successor
+	for _, y := range r.runs { // v0.4.0 does not set Successor, so search by id
 		// A run that started and ended while x still ran was refused as a duplicate id.
 		follows := y.Uptime == 0 && y.ID == x.ID && y.Began > x.Began && y.Seen > x.Seen
 		if follows && (next == nil || y.Began < next.Began) {
@@ -87,7 +87,7 @@ func (r *Register) end(x *run) int64 {
 	return max(next.Began, x.Seen)
 }
 
-// crashWitnessed reports whether another node has seen the run crash. 72a1f5d also records refusals that come much later.
+// crashWitnessed reports whether another node has seen the run crash. v0.4.0 also records refusals that come much later.
 func (x *run) crashWitnessed() bool { return x.CrashedAt != 0 && x.CrashedAt-x.Seen <= maxStall }
 
 // misdated reports whether the dates of a run are from a wrong clock, so that its gap may have begun at any time.
@@ -115,7 +115,7 @@ func (r *Register) replicated(x *run) bool {
 	}
 	return !x.Exposed && !slices.ContainsFunc(x.Replicas, func(boot uint64) bool {
 		b := r.runs[boot] // a run of an older release has no record
-		// One that has crashed before TakeOver may not have saved its replicas.
+		// A replica's node that has crashed before TakeOver may not have saved the usage.
 		return b != nil && !r.live(b) && !b.handedOver() && !b.savedAll()
 	})
 }
@@ -128,7 +128,7 @@ func (x *run) maxDebtAge() int64 {
 	return savedDebtAge
 }
 
-// leftOldDebts reports whether a run that is gone still owed operations that no crash accounts for.
+// leftOldDebts reports whether a run that is gone had undelivered operations beyond the loss that a crash may cause.
 func (r *Register) leftOldDebts(x *run) bool {
 	maxAge := x.maxDebtAge()
 	return x.owesLongerThan(maxAge) || slices.ContainsFunc(x.Doubts, func(d Doubt) bool {

@@ -18,7 +18,7 @@ type facts struct {
 	Omitted []omission `json:"omitted,omitempty"`
 	// Discarded has for each quota the end of the latest period whose usage some node's keep_usage has discarded.
 	Discarded map[string]int64 `json:"discarded,omitempty"`
-	// Created has for each quota the date before which it had no usage. 72a1f5d drops it, which makes that date unknown.
+	// Created has for each quota the date before which it had no usage. v0.4.0 drops it, which makes that date unknown.
 	Created   map[string]int64 `json:"created,omitempty"`
 	Abandoned []abandoned      `json:"abandoned,omitempty"` // their receivers are all in the register
 	Accepted  []acceptance     `json:"accepted,omitempty"`  // sorted by At
@@ -38,7 +38,7 @@ type omission struct {
 	Reason string `json:"r"`
 	From   int64  `json:"f"`
 	To     int64  `json:"t"`
-	InBook bool   `json:"e,omitempty"` // it is only for earlier releases: see factsToSend
+	InBook bool   `json:"e,omitempty"` // a copy from the billing history, only for older releases: see factsToSend
 }
 
 func (o omission) gap() gap {
@@ -138,7 +138,7 @@ func (r *Register) AddQuota(name string) {
 	case r.hasUnrecordedPast:
 		r.create(name, minDate)
 	case !r.WasQuota(name):
-		r.create(name, r.self.Seen) // it was not there at the last status
+		r.create(name, r.self.Seen) // the quota did not exist yet at this node's last status
 	}
 }
 
@@ -196,7 +196,7 @@ func (r *Register) mergeFacts(in *facts, date int64) {
 		r.accept(a)
 	}
 	for _, a := range in.Abandoned {
-		if r.runs[a.Receiver] != nil { // otherwise it is pruned here, and among the omissions
+		if r.runs[a.Receiver] != nil { // otherwise its receiver was pruned, which has turned it into an omission
 			r.abandon(a)
 		}
 	}
@@ -229,8 +229,8 @@ func (r *Register) raiseHorizon(date int64) {
 	}
 }
 
-// redate moves facts from the future to the present, where they are once the clock has been set back. Otherwise they would spoil all
-// reports until their date. What a quota has discarded too early is a gap up to now.
+// redate moves facts that are dated in the future to the present, after the clock has been set back. Otherwise they would make
+// all reports incomplete until their date. Usage that a quota has discarded too early becomes a gap up to now.
 //
 // It may also be the present clock that is wrong. So if that later jumps forward, these gaps follow it.
 func (r *Register) redate(jump int64) {

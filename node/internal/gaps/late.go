@@ -2,14 +2,14 @@ package gaps
 
 import "time"
 
-// A crash loses what its node has received last. That is recent usage, unless an old debt has just been delivered or stashed. So the
-// debtor records such a delivery with the run that got it. The record is sent and saved no later than the first status without the
-// debt, and does not depend on the receiver, which may crash at once or run an older release.
+// A crash normally loses only recent usage. But a node may just have received old usage, which another node had been unable to
+// deliver. So the sender notes such a delivery in the receiver's record. It sends and saves that no later than its first status
+// without the debt, and does not rely on the receiver, which may crash at once or run an older release.
 
 // MaxLag is the replication lag above which a node is Status.Exposed.
 const MaxLag = time.Second
 
-// A lateUsage stands for the old debts that a run has received last. Its times are by the clocks of that run.
+// A lateUsage records the latest delivery of old usage to a run. Its times are by the clocks of that run.
 type lateUsage struct {
 	From   int64 `json:"f"` // date of the oldest
 	At     int64 `json:"t"` // date by which all had arrived

@@ -53,7 +53,7 @@ func (r *Register) pendingOf(x *run, q Query) (g gap, ok bool) {
 	if x.Pending && r.up()-x.pendingSince >= minPendingAge {
 		g.From, ok = 0, true
 	}
-	if x.Seen < q.Before { // its period has yet to end
+	if x.Seen < q.Before { // by that node's clock, the reported period has yet to end
 		g.From, ok = 0, true
 	}
 	for _, d := range x.Doubts {

@@ -20,7 +20,7 @@
 //     and got no response.
 //   - A date is the corrected wall clock in Unix nanoseconds. Dates only label gaps.
 //   - An uptime is the monotonic time since a run began, and decides order and liveness. Uptimes and ages are in nanoseconds.
-//   - 72a1f5d is the first release with a register. It drops the fields that it does not know from what it relays.
+//   - v0.4.0 is the first release with a register. It drops the fields that it does not know from what it relays.
 //
 // # Files
 //
@@ -65,12 +65,12 @@ type Register struct {
 	version Version
 
 	// The facts are sent as a whole, after a change and at intervals of resendFactsEvery.
-	factsChanged Version // of their last change
-	factsDue     Version // of their last change or periodic resend
+	factsChanged Version // version at their last change
+	factsDue     Version // version at their last change or periodic resend
 	factsSent    int64   // uptime of the last periodic resend
 
 	book           *billing.Book
-	bookChanged    Version            // of its last change
+	bookChanged    Version            // version at the book's last change
 	historyChanged map[string]Version // the same for each limit
 
 	compactedAt       int64           // date of this node's last compaction
@@ -92,7 +92,8 @@ type message struct {
 	Billing billing.Histories `json:"billing,omitempty"`
 }
 
-// New returns the register of a run that begins now. It reads the corrected date, and the monotonic time since that begin.
+// New returns the register of a run that begins now. date returns the corrected wall clock, and uptime the monotonic
+// time since the start.
 func New(id string, boot uint64, date func() int64, uptime func() time.Duration) *Register {
 	self := &run{Boot: boot, ID: id}
 	r := &Register{date: date, uptime: uptime, self: self, runs: map[uint64]*run{boot: self}, facts: newFacts(), rewound: map[string]bool{}}
@@ -115,7 +116,7 @@ func (r *Register) Update(s Status) {
 	began := r.self.Began
 	s.Seen, s.Uptime = r.date(), max(r.up(), r.self.Uptime+1)
 	r.self.Status, r.self.receivedAt = s, s.Uptime
-	r.self.Began = s.Seen - s.Uptime // so it is corrected with the clock
+	r.self.Began = s.Seen - s.Uptime // recomputed, so that it follows corrections of the clock
 	r.trackPending(r.self)
 	r.touch(r.self)
 	r.endEarlierRuns()
@@ -140,7 +141,8 @@ func (r *Register) trackPending(x *run) {
 	}
 }
 
-// endEarlierRuns gives the other runs of this node a successor. Their replicas may make up for a damaged disk.
+// endEarlierRuns marks the earlier processes of this node as replaced. If other nodes have replicas of their usage, a
+// damaged disk no longer counts as a loss.
 func (r *Register) endEarlierRuns() {
 	known, replicated := false, true
 	for _, x := range r.runs {
@@ -210,7 +212,7 @@ type Disk struct {
 
 // Restore merges what earlier runs have saved.
 func (r *Register) Restore(d Disk) {
-	var last run // those before it were judged by their successors
+	var last run // only the last run to write the disk matters: its predecessors were handled at its start
 	for _, data := range d.Notes {
 		from, err := r.merge(data, maxDate)
 		d.Damaged = d.Damaged || err != nil
@@ -218,7 +220,7 @@ func (r *Register) Restore(d Disk) {
 			last = from
 		}
 	}
-	if last.Seen != 0 { // buckets are saved with the start of their latest period, if that is later
+	if last.Seen != 0 { // the date of saved buckets can be too late: it is at least the start of their latest period
 		r.countedAt = min(r.countedAt, last.Seen)
 	}
 	x := r.runs[last.Boot]
@@ -275,7 +277,7 @@ func (r *Register) addRun(x *run) {
 	r.trackPending(x)
 	r.touch(x)
 	hasUsage := x.Pending || x.Partitions > 0
-	if hasUsage && x.Began+maxStall < r.compactedAt { // it has decided in isolation
+	if hasUsage && x.Began+maxStall < r.compactedAt { // it has counted usage in isolation, which compacted ledgers cannot merge exactly
 		r.recordLoss(x.Began, x.Seen)
 	}
 }

@@ -8,13 +8,13 @@ import (
 // A Status is sent with each heartbeat. It says what would be lost if its node failed now.
 type Status struct {
 	Seen       int64 `json:"t"`           // its date; set by Update
-	Uptime     int64 `json:"n,omitempty"` // orders the statuses of a run; set by Update; 72a1f5d drops the field
+	Uptime     int64 `json:"n,omitempty"` // orders the statuses of a run; set by Update; v0.4.0 drops the field
 	Partitions int   `json:"p,omitempty"` // how many the node owns
 	Exposed    bool  `json:"x,omitempty"` // the node has usage, older than the replication lag, that no other node has
 	Pending    bool  `json:"u,omitempty"` // the node has usage that has yet to reach its owner
 	Owed       int64 `json:"o,omitempty"` // date of the oldest debt, or 0
 	Overdue    bool  `json:"v,omitempty"` // a debt that is not in doubt is older than OverdueAfter, or remains after the stop
-	DebtAge    int64 `json:"q,omitempty"` // age of the oldest debt that is not in doubt; 72a1f5d drops the field
+	DebtAge    int64 `json:"q,omitempty"` // age of the oldest debt that is not in doubt; v0.4.0 drops the field
 	Stopped    bool  `json:"s,omitempty"` // the node takes no more checks, and is about to exit
 	// Replicas has the boots of the runs that replicate the node's usage. Each removes itself in Register.TakeOver.
 	Replicas []uint64 `json:"k,omitempty"`
@@ -35,7 +35,7 @@ type Doubt struct {
 // A moment is a point in one run, as a date and as an uptime.
 type moment struct{ date, up int64 }
 
-// since returns the time from an earlier moment. It falls back on dates if 72a1f5d has dropped an uptime.
+// since returns the time from an earlier moment. It falls back on dates if v0.4.0 has dropped an uptime.
 func (m moment) since(earlier moment) int64 {
 	if m.up != 0 && earlier.up != 0 {
 		return m.up - earlier.up
@@ -52,7 +52,7 @@ type run struct {
 	Damaged bool   `json:"d,omitempty"` // it began with a damaged disk, and no replicas are known to make up for that
 	ending
 	recovery
-	Late lateUsage `json:"l,omitzero"` // releases up to 1a945fd drop the field
+	Late lateUsage `json:"l,omitzero"` // releases up to v0.5.0 drop the field
 
 	contact
 	version Version // of the last change that this node should send to others
@@ -105,7 +105,7 @@ func (x *run) last() moment        { return moment{x.Seen, x.Uptime} }
 func (d *recovery) saved() moment  { return moment{d.SavedAt, d.SavedUptime} }
 func (d *recovery) backup() moment { return moment{d.BackupAt, d.BackupUptime} }
 
-// isNearEnd reports whether a moment lies at most a crashWindow before the last status.
+// isNearEnd reports whether m is at most crashWindow before the run's last status.
 func (x *run) isNearEnd(m moment) bool { return m.date != 0 && x.last().since(m) <= crashWindow }
 
 // savedAll reports whether the run has stopped gracefully, and its last snapshot has been read.
@@ -127,7 +127,7 @@ func (x *run) mergeStatus(in *run) (changed bool) {
 		return true
 	}
 	before := *x
-	if x.Uptime == 0 { // 72a1f5d has relayed it without these fields
+	if x.Uptime == 0 { // v0.4.0 has relayed it without these fields
 		x.Uptime, x.DebtAge, x.Doubts = in.Uptime, in.DebtAge, in.Doubts
 	}
 	x.Exposed = x.Exposed || in.Exposed
@@ -147,7 +147,7 @@ func (x *run) mergeRecovery(in recovery) (changed bool) {
 		x.SavedOwed = in.SavedOwed
 		changed = true
 	}
-	if in.SavedOverdue && !x.SavedOverdue { // 72a1f5d may have relayed SavedAt without it
+	if in.SavedOverdue && !x.SavedOverdue { // v0.4.0 may have relayed SavedAt without it
 		x.SavedOverdue = true
 		changed = true
 	}

@@ -14,15 +14,16 @@ import (
 	"github.com/tokenring/tokenring/node/usage"
 )
 
-// Shared is the register of Redis mode. Buckets outlive the nodes there, so a run can only take with it what it owes. It is a
-// state-based CRDT too: Redis stores it, and nodes send it to each other while that fails. Its dates are by the clock of Redis.
+// Shared is the register of Redis mode. Buckets outlive the nodes there, so a failed node loses only the usage that it
+// had yet to write. It is a state-based CRDT too: Redis stores it, and nodes send it to each other while Redis is
+// unavailable. Its dates are by the clock of Redis.
 type Shared struct {
 	register    *Register // has the omissions and acceptances
 	runs        map[uint64]debtor
 	self        debtor
 	clockOffset int64                    // how far the clock of Redis is ahead of the machine's, in nanoseconds
 	began       time.Time                // by the machine's clock
-	recorded    map[bucket.Omission]bool // the drops of the last Update, which keep the dates that they got first
+	recorded    map[bucket.Omission]bool // dropped usage that Update has already recorded, and must not record with new dates
 }
 
 // A debtor is the status of a run in Redis mode.
@@ -47,7 +48,7 @@ type sharedMessage struct {
 const (
 	// maxDebtors bounds the register. Runs that have ended stay until then, so that no earlier status of theirs comes back.
 	maxDebtors = 256
-	// refreshAfter is the age at which a status without debts is renewed. It dates the gap of Succeed.
+	// refreshAfter is the age at which a status without debts is renewed. A gap that Succeed records starts at the last status.
 	refreshAfter = int64(time.Minute)
 	// clockSlack is how far the clock of Redis may differ from its estimate. Without it, dates would move with each round trip.
 	clockSlack = int64(250 * time.Millisecond)
@@ -60,7 +61,7 @@ func NewShared(id string, boot uint64, now func() time.Time) *Shared {
 	return s
 }
 
-// SetClock takes a time that Redis has read between two times of this machine.
+// SetClock updates the estimate of Redis's clock. remote is the time in a reply; sent and received are local times.
 func (s *Shared) SetClock(remote, sent, received time.Time) {
 	least, most := int64(remote.Sub(received)), int64(remote.Sub(sent))
 	if s.clockOffset < least-clockSlack || s.clockOffset > most+clockSlack {
@@ -101,8 +102,8 @@ func (s *Shared) Stop() { s.self.Stopped = true }
 // BeginBlind records that Redis has failed before this run has first written to it.
 func (s *Shared) BeginBlind() { s.self.BeganInOutage = true }
 
-// Succeed judges the last run of this node. Call it once, when this run has first written to Redis. If that one has ended without
-// a final status, Redis was down at the restart, and no other node has lived through it, then it may have owed usage of any billed limit.
+// Succeed records a gap in all billed limits if this node's previous process may have died with unwritten usage: it left no final
+// status, Redis was down at the restart, and no other node ran throughout. Call it once, after the first write to Redis.
 func (s *Shared) Succeed(billed []string) {
 	if !s.self.BeganInOutage {
 		return
@@ -191,13 +192,13 @@ func (s *Shared) Version() Version {
 	return s.register.version
 }
 
-// Amend returns what should replace the record in Redis, or nil if that lacks nothing. The record has been merged.
+// Amend returns what should replace the record stored in Redis, or nil if that is up to date. Call Merge with it first.
 func (s *Shared) Amend(stored []byte) []byte {
 	all := s.encode(s.byAge())
 	other := NewShared("", 0, time.Now)
-	_ = other.Merge(stored) // it was read before
+	_ = other.Merge(stored) // cannot fail: the caller has merged it before
 	before := other.Version()
-	_ = other.Merge(all) // it was just encoded
+	_ = other.Merge(all) // cannot fail: it was just encoded
 	if other.Version() == before {
 		return nil
 	}
@@ -233,8 +234,8 @@ func (s *Shared) debts(limit string) (all []gap) {
 	return all
 }
 
-// Gaps returns what the reports of a limit may lack, or for "" only the debts of all limits. Usage is pending only if it was owed
-// by a time of this machine.
+// Gaps returns what the reports of a limit may lack, or for "" only the debts of all limits. It leaves out pending
+// usage from after the local time owedBy.
 func (s *Shared) Gaps(limit string, owedBy time.Time) []usage.Interval {
 	all := slices.DeleteFunc(s.debts(limit), func(g gap) bool {
 		return g.Reason == usage.Pending && g.From > owedBy.UnixNano()+s.clockOffset+clockSlack
@@ -269,7 +270,7 @@ func (s *Shared) Poll(joined bool) {
 	})
 }
 
-// EditGaps returns what a report may lack because of the terms that its limit has had.
+// EditGaps returns what a report may lack because of earlier definitions of its limit.
 func (s *Shared) EditGaps(scope usage.Scope) []usage.Interval { return s.register.editGaps(scope) }
 
 // CountedSince returns the date at which the records in Redis begin.
@@ -289,7 +290,7 @@ func (s *Shared) WasRead(wasLost bool) {
 	if s.register.facts.Began != 0 {
 		return
 	}
-	s.register.book.AssumeUsage() // at most an earlier release has written the record, without a book
+	s.register.book.AssumeUsage() // the record is missing or from an older release, so it has no billing history
 	s.register.begin(s.CountedSince())
 	for _, x := range s.runs {
 		if x.Boot != s.self.Boot {

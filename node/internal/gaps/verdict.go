@@ -12,23 +12,23 @@ const crashWindow = int64(2 * time.Second)
 
 // evidence is what is known about a run that is not live. A date of 0 means none.
 type evidence struct {
-	// Its end.
+	// What is known of how it ended.
 	lastSeen    int64 // date of its last status
 	wrongClock  bool  // its dates cannot be trusted
 	endObserved bool  // it announced its stop, or another node witnessed its crash
 	restarted   bool  // a later run of the same node exists
 
-	// Its buckets. A disk or a backup that is much older than the last status does not count.
+	// Where its buckets have survived. A disk or a backup that is much older than the last status does not count.
 	stoppedCleanly  bool  // it handed all of them over, or a later run has read its final snapshot
 	replicated      bool  // other runs have them, except for the replication lag
 	diskUntil       int64 // a later run has read its disk, which has the usage up to this date, and shows that it ended then
 	backupUntil     int64 // the same for an outdated disk, which does not show when it ended
 	oldUsageUnsaved bool  // usage from before the crashWindow may have reached neither its disk nor a replica
-	lateSince       int64 // date of the oldest such usage that it got as a late debt, just before its end
+	lateSince       int64 // date of the oldest such usage that was delivered to it just before its end
 
 	// The billed operations that it had yet to deliver to their owners.
 	owedSince int64 // date of the oldest
-	oldDebts  bool  // no crash accounts for some of them
+	oldDebts  bool  // some of them are beyond the loss that a crash may cause
 }
 
 // A verdict says what reports may lack of a run.

@@ -20,7 +20,7 @@ func (r *Register) recordArrival(x *run, status moment) {
 	if x.receivedAt == 0 || now-status.up < x.minTransit {
 		x.minTransit = now - status.up
 	}
-	var delay int64 // by a stall or a slow link
+	var delay int64 // how long a stall or a slow link has held the status up
 	x.sentAt = now - maxReordering
 	if status.up != 0 {
 		delay = now - status.up - x.minTransit
@@ -49,7 +49,7 @@ func (r *Register) Closed(boot uint64) {
 	}
 }
 
-// Greeted records that a run has responded on a new connection. So it was the run that has closed the last one, and no crash.
+// Greeted records that a run has responded on a new connection. So the close of the previous one was no sign of a crash.
 func (r *Register) Greeted(boot uint64) {
 	if x := r.runs[boot]; x != nil {
 		x.closedAt = 0
@@ -86,8 +86,8 @@ func (r *Register) Expose(boot uint64) {
 	}
 }
 
-// TakeOver makes this node responsible for its replicas of the runs that had disconnected by an uptime. Its own status and disk
-// cover that usage now, so its failure no longer affects the gaps of those runs.
+// TakeOver makes this node responsible for its replicas of the runs that had disconnected by the given monotonic time.
+// Its own status and disk cover that usage now, so its failure no longer affects the gaps of those runs.
 func (r *Register) TakeOver(by time.Duration) {
 	for _, x := range r.runs {
 		at := slices.Index(x.Replicas, r.self.Boot)
