@@ -27,14 +27,14 @@ var Table = [...]Row{
 type Row struct {
 	Name string
 	Debt Debt
-	// repeatable says that the error of a check that counts twice soon disappears: see MayRepeat.
+	// repeatable says that counting a check twice does only brief harm: see MayRepeat.
 	repeatable bool
 	// Leases says that an allowed check gets a lease. It can be released at any time through any node, so a denial does not
 	// predict the next decision.
 	Leases bool
 	// ReportsUsage says that a response has the usage and the period, which a node derives if the owner has sent neither.
 	ReportsUsage bool
-	// Continuous says that tokens refill one by one. So each is worth a time, and a check can wait for it.
+	// Continuous says that tokens refill one by one. So a check can wait until its tokens are due.
 	Continuous bool
 }
 
@@ -46,7 +46,7 @@ const (
 	Stays   Debt = iota // it is owed in full
 	Drains              // it may shrink at the rate of refill
 	Expires             // it lapses after the limit's FillTime
-	NotOwed             // it ends on the node that has allowed it
+	NotOwed             // it is never sent to the owner
 )
 
 // Of returns the kind of a limit.
@@ -65,7 +65,7 @@ func Of(l bucket.Limit) Kind {
 // RowOf returns the behaviour of a limit.
 func RowOf(l bucket.Limit) *Row { return &Table[Of(l)] }
 
-// MayRepeat reports whether a check whose outcome is unknown may be sent to another node, where it could count a second time.
-// Otherwise a peek stands in for it. Nothing would make up for a lockout that the repeat begins. The Go client follows the
-// same rule.
+// MayRepeat reports whether a check whose outcome is unknown may be sent to another node, where it could count a second
+// time. If not, a peek is sent instead. A limit with a lockout is never repeated, since the duplicate could lock the
+// key. The Go client follows the same rule.
 func (r *Row) MayRepeat(hasLockout bool) bool { return r.repeatable && !hasLockout }
