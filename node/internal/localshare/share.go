@@ -29,8 +29,8 @@ func (s *Share) Take(of *bucket.Take, among Division) bucket.Decision {
 func shareOf(of *bucket.Take, among Division) bucket.Take {
 	t := *of
 	t.Limit, t.Version = t.Limit.WithoutLockout().Share(among.Nodes), among.Version
-	t.Since = 0 // it belongs to the other version
-	// No report reads these buckets. The day is valid already.
+	t.Since = 0 // it is the date of the rule's version, which was just replaced
+	// Drop keep_usage, since no report reads these buckets. That cannot fail: the billing day was validated before.
 	t.Limit, _ = t.Limit.WithBilling(bucket.Billing{AnchorDay: t.Limit.Billing().AnchorDay})
 	return t
 }
@@ -79,8 +79,8 @@ func (s *Share) Fits(t *bucket.Take, among Division, left int64) bool {
 	return float64(share.Burst-share.Remaining)*float64(max(among.Nodes, 1)) <= max(spare, 0)
 }
 
-// Paid takes a debt that a shared store had refused out of the share, since what the store has left reflects it from now on.
-// It also ends a pause that was delivered, since the share would not learn of an unlock.
+// Paid updates the share once a debt has been delivered. It refunds tokens that Redis had refused to write, or Fits
+// would count them twice. It also ends a delivered pause, since the share would not learn of an unlock.
 func (s *Share) Paid(d debts.Debt, among Division) {
 	if d.Pause > 0 {
 		d.Pause, d.Cost = 0, bucket.Unlock
