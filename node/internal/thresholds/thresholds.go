@@ -1,8 +1,9 @@
 // Package thresholds decides which thresholds of a quota are due for an event.
 //
-// A threshold follows the level of a key, not the step of one check. So it needs one fact: what was reported last. That is a Mark,
-// which the bucket keeps as a number. It costs no memory for most keys, since equal marks are shared, and it moves with the bucket
-// to replicas and to disk. A mark in each node's feed instead would repeat every event after a deploy, or for each node in Redis mode.
+// Events are level-triggered: they depend on a key's total usage, not on the check that crosses a threshold. So the
+// only state is the threshold that was reported last. That is a Mark, which the bucket keeps as a number. It costs no
+// memory for most keys, since equal marks are shared, and it moves with the bucket to replicas and to disk. A mark in
+// each node's feed instead would repeat every event after a deploy, or for each node in Redis mode.
 package thresholds
 
 import "math/bits"
@@ -17,8 +18,8 @@ type Level struct {
 // A Mark says what was reported last in a period. The zero Mark says that nothing was.
 type Mark struct {
 	percent int   // the highest threshold
-	quota   int64 // to which it referred, up to mostQuota
-	denied  bool  // only a denial has reached it, so smaller checks that are still allowed must not take it back
+	quota   int64 // the key's quota at that time, capped at mostQuota
+	denied  bool  // reached by a denial and not by usage, so smaller checks that are still allowed must not lower the mark
 }
 
 // A Mark is stored as quota, denied and percent, from the high bits to the low ones.
@@ -47,8 +48,8 @@ func (m Mark) Value() int64 {
 func (m Mark) Next(all []int, l Level) (due []int, next Mark) {
 	quota, reported := min(l.Quota, mostQuota), m.percent
 	raised := quota > m.quota
-	wasReset := m.denied && l.Before == 0                             // perhaps by an operation whose node has not moved the mark
-	if wasReset || raised && !Reaches(l.Before, l.Quota, m.percent) { // this may be the first operation since
+	wasReset := m.denied && l.Before == 0                             // the reset itself may not have updated the mark
+	if wasReset || raised && !Reaches(l.Before, l.Quota, m.percent) { // thresholds above the usage before this operation can fire again
 		reported = min(reported, highest(all, l.Before, l.Quota))
 	}
 	next = Mark{percent: highest(all, l.Used, l.Quota), quota: quota}
