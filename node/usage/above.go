@@ -18,10 +18,11 @@ const mostAbove = 500
 
 var errAbove = fmt.Errorf("above: expected a whole percentage from 0 to %d, such as 80", mostAbove)
 
-// scanTime takes the place of rowTime, since most rows are neither encoded nor sent.
+// scanTime is the least time per row when filtering by Query.Above. It is below rowTime, since most rows are not sent.
 const scanTime = rowTime / 2
 
-// readAbove joins what it selects from several pages of the source, so that few pages are empty.
+// readAbove returns the keys that have used at least percent of their quota. It reads several pages of the source, so
+// that few results are empty.
 func (l *Lister) readAbove(ctx context.Context, set *limits.Set, f Filter, percent int, c *cursor) (all Page, more bool, err error) {
 	begin, left := time.Now(), MaxPageBytes/2
 	for {

@@ -12,7 +12,7 @@ import (
 	"github.com/tokenring/tokenring/node/ownership"
 )
 
-// Together these keep a page well within the 10 s for which the command waits.
+// These timeouts keep a page well within the 10 s for which the CLI waits.
 const (
 	fillTime    = time.Second     // after this, a page begins no further batch
 	patience    = 4 * time.Second // for partitions that are frozen, moving or without an owner; covers a failover
@@ -20,8 +20,8 @@ const (
 )
 
 const (
-	firstBatch  = 16 // partitions, while nothing is known of their size
-	mostGivenUp = 32 // boots in a cursor
+	firstBatch  = 16 // partitions in the first batch, when their size is still unknown
+	mostGivenUp = 32 // bound for the entries of cursor.GivenUp
 )
 
 // Routes says which node owns a partition.
@@ -29,9 +29,9 @@ type Routes interface {
 	Route(partition int) ownership.Route
 }
 
-// Peers reaches other nodes by their boots.
+// Peers calls other nodes, which it identifies by boot ID.
 type Peers interface {
-	// Usage calls Reader.Read there. It returns ErrTooOld for a node that has none.
+	// Usage calls Reader.Read on another node. It returns ErrTooOld if that node's release has no usage reports.
 	Usage(ctx context.Context, boot uint64, r Request) (Response, error)
 	// ID returns the id of a node, or "" if it is unknown.
 	ID(boot uint64) string
@@ -74,7 +74,7 @@ func (s *cluster) read(ctx context.Context, f Filter, c *cursor) (p Page, more b
 	}
 	left := s.PageBytes
 	for begin := time.Now(); c.Partition < s.Partitions && left > s.PageBytes/2 && time.Since(begin) < fillTime; {
-		if s.Reader.config.BelowMinNodes() { // its routes may be stale, and the state can last
+		if s.Reader.config.BelowMinNodes() { // this node's routes may be stale, and waiting may not help
 			g := belowMinNodes(s.ID)
 			g.Partitions = s.Partitions - c.Partition
 			p.Gaps = AddGap(p.Gaps, g)
@@ -100,20 +100,20 @@ type batch struct {
 	*cluster
 	filter Filter
 	cursor *cursor
-	bytes  int // that are left in the page
+	bytes  int // room left in the page
 	slots  []slot
 }
 
 // A slot is the state of one partition in a batch.
 type slot struct {
 	Part
-	owner   uint64 // boot of the last attempt
-	silent  bool   // it has not responded
+	owner   uint64 // boot ID of the node that was called last
+	silent  bool   // that node has not responded
 	settled bool   // no further attempt is made
 	gaps    []Gap  // of the last attempt; each stands for this partition alone
 }
 
-// fetch asks for the partitions until all are settled, or its patience ends. Each attempt follows the present routes.
+// fetch requests the partitions from their current owners, and retries until all are done or patience has passed.
 func (b *batch) fetch(ctx context.Context) error {
 	deadline := time.Now().Add(patience)
 	for delay := 2 * time.Millisecond; ; delay = min(2*delay, 100*time.Millisecond) {
@@ -149,7 +149,7 @@ func (b *batch) open() map[uint64][]int {
 
 // ask makes one attempt for the slots of an owner. It writes no other slots.
 func (b *batch) ask(ctx context.Context, owner uint64, open []int) {
-	// Twice its share leaves room for uneven partitions, and bounds all responses together.
+	// Each owner may send twice its share of the page, which allows for uneven partitions and still bounds the total.
 	req := Request{Filter: b.filter, Since: b.cursor.Window.Since, Bytes: min(b.bytes, b.bytes/len(b.slots)*2*len(open)+1)}
 	for _, i := range open {
 		req.Partitions = append(req.Partitions, b.cursor.Partition+i)

@@ -19,15 +19,16 @@ type cursor struct {
 	ColocateWith string `json:"c,omitempty"`
 	Moved        bool   `json:"m,omitempty"` // rows were left out, since they are from before an edit of colocate_with
 
-	// Of a Cluster. A key has one partition throughout an export, so this position stays valid when partitions move.
+	// The position in an export from a cluster. A key has one partition throughout an export, so this position stays
+	// valid when partitions move.
 	Partition int    `json:"p,omitempty"`
 	After     []byte `json:"k,omitempty"` // the last key of the partition that was listed
 	Batch     int    `json:"n,omitempty"` // how many partitions are expected to fill a page
-	// GivenUp has the boots that an earlier page has waited for in vain. No later page waits for them, and none asks those that
-	// have not responded, which are true.
+	// GivenUp has the boot IDs of the owners for which an earlier page has timed out. Later pages do not retry them.
+	// The value is true if the owner did not respond at all, and later pages then skip it.
 	GivenUp map[uint64]bool `json:"x,omitempty"`
 
-	Scan string `json:"r,omitempty"` // of a Shared
+	Scan string `json:"r,omitempty"` // the position in an export from Redis
 }
 
 // encode returns text that needs no escaping in a URL. Its checksum covers the query, so that a damaged

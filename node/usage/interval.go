@@ -16,7 +16,7 @@ type Interval struct {
 	Partitions int    // how many are concerned; a GapSource leaves it 0 for all
 
 	ID       string     // by which an operator can accept it; "" for a crash, and for a failure of the export itself
-	Accepted Acceptance // zero unless one has
+	Accepted Acceptance // zero unless an operator has accepted it
 }
 
 // An Acceptance says that an operator has accepted the loss in an Interval.
@@ -35,15 +35,17 @@ type Scope struct {
 	Ended int64 // of an export of the previous period: its end by the limit's own billing day, in Unix nanoseconds
 	// Before is the same by the latest billing day. A node whose clock is not yet there would list an earlier period.
 	Before int64
-	Await  bool // the export begins, so the source should wait a moment for news and for usage that is under way
+	Await  bool // set for the first page: wait briefly for fresh statuses of peers, and for undelivered usage
 }
 
 // A GapSource returns what an export may lack. It may include intervals of other periods.
 type GapSource func(context.Context, Scope) []Interval
 
-// addIntervals gives a page the intervals that concern its periods, and makes each Gap and each Interval imply the other.
+// addIntervals adds the intervals that overlap the page's periods. It then gives each Gap an Interval, and each
+// Interval that makes the report incomplete a Gap.
 func (p *Page) addIntervals(all []Interval, w window, now int64, explain explainer) {
-	// Owners report these two for all limits and periods. The source knows better, unless the node concerned is of an older release.
+	// Owners report Lost and Evicted without exact dates. Prefer the intervals of the GapSource, which lacks them only
+	// for nodes of older releases.
 	p.Gaps = slices.DeleteFunc(p.Gaps, func(g Gap) bool {
 		isKnown := slices.ContainsFunc(all, func(in Interval) bool { return in.Reason == g.Reason && in.ID != "" })
 		isOpen := slices.ContainsFunc(all, func(in Interval) bool { return in.Reason == g.Reason && in.spoils() && w.overlaps(in) })
@@ -115,7 +117,7 @@ var explanations = map[Reason]explanation{
 			"If the node is meant to run alone, remove --join."},
 }
 
-// sharedExplanations come first in Redis mode. No disk has the usage that a node owes there.
+// sharedExplanations override explanations in Redis mode, where a node's unwritten usage is on no disk.
 var sharedExplanations = map[Reason]explanation{
 	Silent: {"may be missing, since a node became unreachable while it could not write to Redis",
 		"If the node still runs, reconnect it to Redis, and do not restart it. If it has stopped or restarted, accept the gap."},

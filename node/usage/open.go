@@ -19,7 +19,7 @@ import (
 // An OpenGap makes some report incomplete until it is repaired, an operator accepts it, or its periods are no longer kept.
 type OpenGap struct {
 	Interval
-	Limits          []string // whose reports it spoils, sorted
+	Limits          []string // the limits whose reports it makes incomplete, sorted
 	Message, Remedy string
 }
 
@@ -33,7 +33,7 @@ var (
 // MaxReasonBytes bounds the reason of an acceptance, which every node keeps.
 const MaxReasonBytes = 256
 
-// A quotaIndex has the result of quotasOf for each limit with reports. That takes a pass over all overrides.
+// A quotaIndex caches the result of quotasOf for each limit with reports, since that scans all overrides.
 type quotaIndex struct {
 	of     *limits.Set
 	quotas map[string][]bucket.Limit
@@ -57,7 +57,8 @@ func (l *Lister) index() *quotaIndex {
 	return x
 }
 
-// OpenGaps returns the open gaps of all billed quotas, the oldest first. With await it first waits for news, as a report does.
+// OpenGaps returns the open gaps of all billed quotas, the oldest first. With await it first waits for fresh statuses
+// of peers, as a report does.
 func (l *Lister) OpenGaps(ctx context.Context, await bool) []OpenGap {
 	return l.openGaps(ctx, await, true)
 }
@@ -129,7 +130,7 @@ func unheardAmong(all []Interval) []Interval {
 	return slices.DeleteFunc(slices.Clone(all), func(in Interval) bool { return in != Unheard(in.Node) })
 }
 
-// windows returns those of the reports that a limit has now.
+// windows returns the time bounds of a limit's current report, and of its previous one if that is still kept.
 func (x *quotaIndex) windows(name string, now time.Time) []window {
 	q := bucket.UsageQuery{Name: name, Keep: x.of.Resolve(name, "").Limit.Billing().Keep}
 	current, _ := windowOf(x.quotas[name], q, now)
@@ -140,7 +141,7 @@ func (x *quotaIndex) windows(name string, now time.Time) []window {
 	return []window{current}
 }
 
-// with returns a gap, which may be nil, that also covers a report of a limit.
+// with adds a limit and its interval to the gap. If g is nil, it creates the gap.
 func (g *OpenGap) with(limit string, in Interval, e explanation) *OpenGap {
 	if g == nil {
 		g = &OpenGap{Interval: in, Message: e.message(in.Node), Remedy: cmp.Or(e.remedy, "Accept the gap.")}
@@ -162,10 +163,10 @@ func (l *Lister) Accept(ctx context.Context, id, by, reason string) (Interval, e
 		return Interval{}, errors.New("reason: expected one line of UTF-8 without control characters")
 	case l.config.Accept == nil:
 		return Interval{}, ErrNoGap
-	case id == string(Unreachable), strings.HasPrefix(id, unheardPrefix): // only a wait for news would find these
+	case id == string(Unreachable), strings.HasPrefix(id, unheardPrefix): // openGaps lists these only with await
 		return Interval{}, ErrNotFinal
 	}
-	open := l.openGaps(ctx, false, false) // the report of any quota names its gaps
+	open := l.openGaps(ctx, false, false) // include quotas without keep_usage, whose reports list gaps too
 	at := slices.IndexFunc(open, func(g OpenGap) bool { return g.ID == id })
 	if at >= 0 && !open[at].Reason.Acceptable() {
 		return Interval{}, ErrNotFinal

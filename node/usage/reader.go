@@ -33,7 +33,7 @@ type Response struct {
 	Parts         []Part
 	BelowMinNodes bool
 	Hidden        bool // rows were left out, since the limit has become secret
-	// These concern any partition, also one that has moved on since.
+	// These apply to the node as a whole, including partitions that it no longer owns.
 	Evicted bool // the node has evicted buckets of the limit with usage
 	Lost    bool // the node has taken partitions over without a complete replica
 }
@@ -104,8 +104,8 @@ func (r *Reader) Read(req Request) (Response, error) {
 	return resp, nil
 }
 
-// smallest returns the n rows with the smallest keys, sorted, and overwrites the others. A partition of chosen keys can fill
-// hundreds of pages, and must not be sorted as a whole for each.
+// smallest returns the n rows with the smallest keys, sorted, and overwrites the others. A client that crafts its keys
+// can make one partition fill hundreds of pages, so it must not be sorted as a whole for each.
 func smallest(rows []bucket.KeyUsage, n int) []bucket.KeyUsage {
 	kept, bound := rows[:0], ""
 	trim := func() {

@@ -12,7 +12,8 @@ const scanRows = MaxPageBytes / rowBytes
 
 // A Scanner is a store that all nodes share.
 type Scanner interface {
-	// Usage returns about most rows from a cursor on, which is "" at the start and after the end.
+	// Usage returns the next rows after a cursor; most is their approximate number. The cursor is "" at the start and
+	// after the end.
 	Usage(ctx context.Context, q bucket.UsageQuery, cursor string, most int) (rows []bucket.KeyUsage, next string, err error)
 }
 

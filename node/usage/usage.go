@@ -38,7 +38,7 @@ type Page struct {
 	Rows      []bucket.KeyUsage
 	Next      string     // cursor of the next page, or "" after the last
 	Gaps      []Gap      // why this page or an earlier one is incomplete
-	Intervals []Interval // in which checks may be missing, also if the export is complete
+	Intervals []Interval // times for which checks may be missing; even a complete export can have some
 	Caveat    string     // what the source cannot know, or ""
 	Progress  float64    // the part of the export that is done; 0 if unknown, and on the last page
 	// CountedSince is when the records of the cluster begin, or 0 if that is unknown. Begin is when the earliest of the exported
@@ -70,7 +70,7 @@ type Config struct {
 	Now    func() time.Time   // by the clock of the buckets
 	Source Source
 	Gaps   GapSource // may be nil
-	// Accept records the acceptance of a gap, of which it sets the time, and returns the gap. It may be nil.
+	// Accept records the acceptance of a gap with the current time, and returns the gap. It may be nil.
 	Accept func(ctx context.Context, id string, a Acceptance) (Interval, error)
 	// CountedSince returns the value of Page.CountedSince. It may be nil.
 	CountedSince func() int64
@@ -113,7 +113,7 @@ func (l *Lister) Page(ctx context.Context, q Query) (Page, error) {
 	if err := l.awaitTurn(ctx, &c); err != nil {
 		return Page{}, err
 	}
-	// Gaps are read first as well, since usage that closes one may arrive after its partition was read.
+	// Read the gaps before the rows as well as after them, since usage that closes one may arrive after its partition was read.
 	scope := Scope{Limit: q.Limit, Ended: c.Window.Ended, Before: c.Window.Before, Await: q.Cursor == ""}
 	intervals := l.gaps(ctx, scope)
 	p, more, err := l.read(ctx, set, f, q, &c)
@@ -129,7 +129,7 @@ func (l *Lister) Page(ctx context.Context, q Query) (Page, error) {
 	if c.Moved {
 		p.Gaps = AddGap(p.Gaps, moved())
 	}
-	// The gap of an export cannot be accepted, so buckets that an edit has left behind are reported by its interval instead.
+	// Report buckets that an edit has left behind as an Interval, since that has an id by which an operator can accept it.
 	isEdit := func(in Interval) bool { return in.Reason == NotKept && in.ID != "" && c.Window.overlaps(in) }
 	if slices.ContainsFunc(p.Gaps, isStray) && !slices.ContainsFunc(intervals, isEdit) && l.config.Edits != nil {
 		l.config.Edits.FoundStrays(q.Limit)
@@ -219,7 +219,7 @@ func (l *Lister) gaps(ctx context.Context, s Scope) []Interval {
 	if l.config.Gaps == nil {
 		return nil
 	}
-	// Usage that sets out during an export was either allowed after its start, or lay in another gap until then.
+	// Pending usage matters only at the start of an export. What becomes pending later is newer, or was part of another gap.
 	return slices.DeleteFunc(l.config.Gaps(ctx, s), func(in Interval) bool { return in.Reason == Pending && !s.Await })
 }
 
@@ -266,8 +266,9 @@ func (l *Lister) open(set *limits.Set, f Filter, q Query) (cursor, []Gap, error)
 	return c, nil, nil
 }
 
-// addBegins completes rows that lack the begin of their period: older releases did not store it in Redis for a plain quota.
-// That quota had no billing day, so a billing day of the current limit is ignored. start is when the export began, in Unix nanoseconds.
+// addBegins completes rows that lack the start of their period: older releases did not store it in Redis for a plain
+// quota. That quota had no billing day, so a billing day of the current limit is ignored. start is when the export
+// began, in Unix nanoseconds.
 func addBegins(rows []bucket.KeyUsage, set *limits.Set, name string, start int64) {
 	for i := range rows {
 		row := &rows[i]

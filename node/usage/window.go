@@ -15,7 +15,7 @@ import (
 type window struct {
 	Start int64 `json:"s"` // of the export
 	Since int64 `json:"b"` // no exported period began earlier
-	Until int64 `json:"e"` // no key gets another current or previous period earlier
+	Until int64 `json:"e"` // the first time at which any key's period ends, or its previous one expires
 
 	Earliest int64 `json:"f,omitempty"` // is Since, but allows for a month that a new billing day has lengthened
 	Before   int64 `json:"l,omitempty"` // no previous period ended later
@@ -37,7 +37,7 @@ func quotasOf(set *limits.Set, name string) (quotas []bucket.Limit) {
 	}
 	if l := set.Resolve(name, "").Limit; l.Billing().AnchorDay != 0 {
 		billing := l.Billing()
-		for billing.AnchorDay = 1; billing.AnchorDay <= bucket.MaxAnchorDay; billing.AnchorDay++ { // callers may name any
+		for billing.AnchorDay = 1; billing.AnchorDay <= bucket.MaxAnchorDay; billing.AnchorDay++ { // a check may bring any billing day
 			if l, err := l.WithBilling(billing); err == nil {
 				add(l)
 			}
@@ -91,7 +91,8 @@ func (w window) isOver(now time.Time, previous bool, rows []bucket.KeyUsage, edi
 		if previous {
 			return r.End > w.Start
 		}
-		// A key keeps its period in a time zone that has yet to reach it, and no later export would find another.
+		// After an edit of the time zone, a key's period can begin in the future. That is no rollover, and a retry
+		// would not help.
 		movedByEdit := rezoned && time.Unix(0, r.Begin).Sub(now) > clockSkew
 		return r.Begin > w.Start && !movedByEdit || r.End <= w.Start
 	})
