@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	mostEvents = 40  // that are kept
-	mostText   = 500 // bytes of each of the two texts of an event
+	mostEvents = 40  // how many events are kept
+	mostText   = 500 // longest Event.Text and Event.About, in bytes
 )
 
 // Events keeps the newest lines that a node has logged.

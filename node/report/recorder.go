@@ -15,7 +15,7 @@ import (
 	"github.com/tokenring/tokenring/node"
 )
 
-// A Recorder reads the metrics of a node at each step, and keeps what has changed.
+// A Recorder samples the metrics of a node once per Step, and keeps a history of their increases.
 type Recorder struct {
 	metrics prometheus.Gatherer
 	now     func() time.Time
@@ -33,8 +33,8 @@ type Recorder struct {
 	cores   [Steps]float64
 	// troubles has the counts of each kind, by step.
 	troubles map[string]*[Steps]float64
-	refused  map[string]bool // by kind of trouble: what is faulty since it was changed last
-	latest   Report          // the figures that have no history
+	refused  map[string]bool // by kind of trouble, whether the latest change of its file was rejected
+	latest   Report          // the latest values of gauges, which have no history
 
 	refusedNow atomic.Pointer[[]string] // see RefusedFiles
 
@@ -110,9 +110,8 @@ func (r *Recorder) Close(context.Context) error {
 	return nil
 }
 
-// Report returns what was recorded, up to this moment. Fields that do not come from metrics are empty. With
-// thousands of limits it takes long to read the metrics. Then the report may be as old as a step, so that those
-// who ask for reports cost less than a hundredth of a core.
+// Report returns what was recorded so far. Fields that do not come from metrics are empty. Reading the metrics is slow
+// with thousands of limits, so Report spends at most 1 % of a core on it, and may return data that is a Step old.
 func (r *Recorder) Report() Report {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -144,7 +143,7 @@ func (r *Recorder) Report() Report {
 	return report
 }
 
-// slot returns the place of a step: 0 is the present one and -1 the one before. The caller holds the lock.
+// slot returns the index of a step in the ring buffers: step 0 is the current one, -1 the one before. The caller holds the lock.
 func (r *Recorder) slot(step int) int { return (r.step + step + Steps) % Steps }
 
 func (r *Recorder) show(name string, h *history) Limit {
@@ -161,7 +160,7 @@ func (r *Recorder) show(name string, h *history) Limit {
 func (r *Recorder) inOrder(ring *[Steps]float64) []int {
 	all := make([]int, Steps)
 	for i := range all {
-		all[i] = int(ring[r.slot(i+1)]) // the oldest has the place that the next step will take
+		all[i] = int(ring[r.slot(i+1)]) // in a ring buffer, the oldest step follows the current one
 	}
 	return all
 }
@@ -169,7 +168,7 @@ func (r *Recorder) inOrder(ring *[Steps]float64) []int {
 // record reads the metrics. What has changed since the last call belongs to the step of that call, since each
 // step begins with one. The caller holds the lock, so that nobody adds an older reading after a newer one.
 func (r *Recorder) record() {
-	// Metrics that cannot be read are missing in the result, and all others are there.
+	// Ignore the error: Gather still returns all metrics that it could read.
 	begin := r.now()
 	families, _ := r.metrics.Gather()
 	r.read = r.now()
@@ -206,8 +205,8 @@ func (r *Recorder) RefusedFiles() []string {
 	return nil
 }
 
-// advance begins a new step, and forgets the old ones whose places are needed. Limits without checks in all
-// steps are forgotten too.
+// advance moves on to the given step, and clears the entries of the ring buffers that it reuses. It drops limits
+// without any checks left.
 func (r *Recorder) advance(to int) {
 	for range min(to-r.step, Steps) {
 		r.step++
@@ -221,7 +220,7 @@ func (r *Recorder) advance(to int) {
 			h.clear(now)
 		}
 	}
-	r.step = to // if it was further away, all places are empty now
+	r.step = to // after a jump of more than Steps, the loop has cleared everything
 	maps.DeleteFunc(r.limits, func(_ string, h *history) bool { return *h == history{} })
 }
 
@@ -268,15 +267,14 @@ func (r *Recorder) trouble(kind, of string, m *dto.Metric) {
 	r.troubles[kind][r.slot(0)] += n
 }
 
-// refusal notes whether the file of a flag is refused.
+// refusal records whether the node has rejected the file that a flag names.
 func (r *Recorder) refusal(m *dto.Metric) {
 	flag := label(m, "flag")
 	kind := cmp.Or(map[string]string{"limits": FileRefused, "envoy-config": EnvoyRefused}[flag], FlagRefused+flag)
 	r.refused[kind] = m.GetGauge().GetValue() > 0
 }
 
-// recentTroubles counts what went wrong lately. The time is short, so that people soon see that they have
-// mended it. The caller holds the lock.
+// recentTroubles counts the problems of the last five minutes, so that a fix soon shows. The caller holds the lock.
 func (r *Recorder) recentTroubles() map[string]int {
 	all := map[string]int{}
 	for kind, counts := range r.troubles {
@@ -296,7 +294,7 @@ func (r *Recorder) recentTroubles() map[string]int {
 
 // readers has what to do with each metric that a report needs.
 var readers = map[string]func(r *Recorder, m *dto.Metric){
-	// This one counts a check of several limits once, and the next one under each of them.
+	// tokenring_checks_total counts a multi-limit check once, and tokenring_limit_checks_total once for each limit.
 	"tokenring_checks_total": func(r *Recorder, m *dto.Metric) {
 		limit, result := label(m, "limit"), label(m, "result")
 		if counts := r.total.of(result); counts != nil {

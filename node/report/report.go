@@ -4,8 +4,8 @@
 //	metrics ── each 5 s ──> Recorder ── Report ──> transport/peer, transport/admin
 //	log ── Handler ────────────┘
 //
-// The figures come from the metrics of the node, so that both always agree. Steps of different nodes are matched
-// by their age and not by a clock, so clocks that differ do no harm.
+// The values come from the metrics of the node, so that both always agree. Steps of different nodes are matched by
+// their age and not by a clock, so clocks that differ do no harm.
 //
 // Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
 // [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// Step is the time for which a history has one figure.
+	// Step is the interval that one value of a history covers.
 	Step = 5 * time.Second
 	// Steps is the length of a history.
 	Steps = int(15 * time.Minute / Step)
@@ -27,43 +27,43 @@ const (
 	mostLimits = 50
 )
 
-// Kinds of trouble.
+// The keys of Report.Troubles, and what each counts.
 const (
-	Dropped      = "dropped"      // buckets that were not full, for lack of room
-	Refused      = "refused"      // connections of clients, since there were too many
+	Dropped      = "dropped"      // buckets with usage that were evicted for lack of room
+	Refused      = "refused"      // client connections that were refused at the connection limit
 	Unidentified = "unidentified" // requests for which a trusted proxy has not sent who the client is
 	UnknownLimit = "unknown"      // checks for limits that are not defined
-	FileRefused  = "file"         // the limits file has changed, and is faulty; it stays so until it is mended
+	FileRefused  = "file"         // the changed limits file is invalid; reported until it is fixed
 	EnvoyRefused = "envoy"        // the same for the rules of Envoy
 	EnvoyCalls   = "envoy calls"  // calls of Envoy's service that were refused, since the caller is not permitted
 	NotKept      = "not kept"     // writes to --data that have failed
 )
 
-// Lost is followed by the name of a limit, and is the kind of trouble for its evicted buckets with usage.
+// Lost plus the name of a limit is the key in Report.Troubles that counts its evicted buckets with usage.
 const Lost = "lost "
 
-// UnknownPlan is followed by the name of a limit, and is the kind of trouble for its checks with a plan that it lacks.
+// UnknownPlan plus the name of a limit is the key in Report.Troubles that counts its checks with an undefined plan.
 const UnknownPlan = "unknown plan "
 
-// FlagRefused is followed by the name of a flag: config, tokens, gossip-keys, peer-cert or tls-cert. It is the kind of trouble for its
-// file, and those that belong to it, from a refused change until they are mended.
+// FlagRefused plus the name of a flag (config, tokens, gossip-keys, peer-cert or tls-cert) is a key in Report.Troubles.
+// It is present while a change to the flag's file, or to a related one, is rejected.
 const FlagRefused = "file of "
 
 // LacksHeadroom reports whether operators should act on a node's Load and FailoverLoad.
 func LacksHeadroom(load, failoverLoad float64) bool { return load >= 0.9 || failoverLoad >= 1 }
 
-// ErrTooOld is the error for a node whose program cannot report yet.
+// ErrTooOld is the error for a node whose release has no reports.
 var ErrTooOld = errors.New("its version is too old to report statistics")
 
 // A Report says what one node has done. Nodes send it to each other as JSON: newer releases may add fields.
 type Report struct {
-	Version    string  `json:"version"` // of the program
+	Version    string  `json:"version"` // of the binary
 	Up         int64   `json:"up_s"`    // seconds since the start of the process
 	Partitions int     `json:"partitions"`
-	Copied     int     `json:"copied"` // partitions of which another node has a complete copy
-	Lag        float64 `json:"lag_s"`  // how far copies were behind at most in the last seconds
-	Keys       int     `json:"keys"`   // buckets that the node decides with
-	Copies     int     `json:"copies"` // buckets that it keeps for other nodes
+	Copied     int     `json:"copied"` // partitions of which another node has a complete replica
+	Lag        float64 `json:"lag_s"`  // largest recent replication lag, in seconds
+	Keys       int     `json:"keys"`   // buckets that the node owns
+	Copies     int     `json:"copies"` // buckets in its replicas of other nodes' partitions
 	Memory     int64   `json:"memory"` // bytes of RAM
 	Cores      float64 `json:"cores"`  // processor cores in use, in the last whole step
 
@@ -94,16 +94,16 @@ type Report struct {
 	// UsageAtRisk describes the billed usage that the node's limits do not keep, by the id of its gap.
 	UsageAtRisk map[string]string `json:"usage_at_risk,omitempty"`
 
-	OverTCP int `json:"over_tcp,omitempty"` // other nodes that do not answer over UDP
+	OverTCP int `json:"over_tcp,omitempty"` // other nodes that do not respond over UDP
 
 	BrokenLinks []BrokenLink `json:"broken_links,omitempty"` // from this node; Warning names them too
-	SlowMembers []string     `json:"slow_members,omitempty"` // ids of those that keep responding late to this node, by every way
+	SlowMembers []string     `json:"slow_members,omitempty"` // ids of members that keep responding late to this node, even through relays
 
-	// Histories have Steps figures, and the newest stands last. It is for a step that has only begun.
+	// Each history has Steps values, oldest first. The last one is for the current, unfinished step.
 	Total   Limit            `json:"total"`            // of all limits; it has no name
 	Limits  []Limit          `json:"limits"`           // the ones with most checks
-	Quiet   int              `json:"quiet"`            // other limits that had checks
-	Latency [][]int          `json:"latency"`          // by step: decisions by time, with the bounds node.DurationBounds
+	Quiet   int              `json:"quiet"`            // number of limits that had checks, but are not in Limits
+	Latency [][]int          `json:"latency"`          // for each step, a histogram of decision times with the bounds node.DurationBounds
 	Denied  []node.DeniedKey `json:"denied,omitempty"` // the keys that were denied most
 	Events  []Event          `json:"events,omitempty"` // oldest first
 
@@ -141,12 +141,12 @@ const (
 )
 
 // A Limit has the history of the checks that clients sent to this node for a limit. A check of several limits
-// counts under each of them, but only once in a total. Releases up to e8f5857 report it under one limit.
+// counts under each of them, but only once in a total. Releases up to v0.2.0 report it under one limit.
 type Limit struct {
 	Name     string `json:"name"`
 	Allowed  []int  `json:"allowed"`
 	Denied   []int  `json:"denied"`
-	Degraded []int  `json:"degraded"` // answered by the failure policy; they are allowed or denied as well
+	Degraded []int  `json:"degraded"` // decided by the failure policy; also counted in Allowed or Denied
 	// ShadowDenied counts the checks that only shadow mode allowed. It is nil if there were none.
 	ShadowDenied []int `json:"shadow_denied,omitempty"`
 	// DeniedByOther counts the checks that only another of their limits denied. It is nil if there were none.
@@ -155,7 +155,7 @@ type Limit struct {
 
 // An Event is something that the node has logged.
 type Event struct {
-	Time  time.Time `json:"time"` // of the last one, by the clock of the node
+	Time  time.Time `json:"time"` // of its last occurrence, by the node's clock
 	Level string    `json:"level"`
 	Text  string    `json:"text"`
 	About string    `json:"about,omitempty"` // further facts, such as member=node-2

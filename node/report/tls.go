@@ -16,7 +16,7 @@ type Certificate struct {
 	Expired bool      `json:"expired,omitempty"` // by the clock of the node
 }
 
-// Handshakes have failed on one port for one cause, the last of them within a minute.
+// Handshakes counts the failed TLS handshakes for one port and cause. It is reported for a minute after the last one.
 type Handshakes struct {
 	Port  string `json:"port"`
 	Cause string `json:"cause"`
