@@ -19,7 +19,7 @@ type Kind string
 
 // The kinds.
 const (
-	Truncated Kind = "truncated" // the message ended before its end
+	Truncated Kind = "truncated" // the message was cut short
 	Oversized Kind = "oversized"
 	Malformed Kind = "malformed" // no message of the protocol, or one that no node sends
 	Silent    Kind = "silent"    // a connection on which nothing came in time
@@ -30,8 +30,8 @@ const (
 
 var kinds = []Kind{Truncated, Oversized, Malformed, Silent, Stranger, Gossip, Member}
 
-// mostKnown is how many pairs of an address and a kind are remembered. Packets may carry forged addresses, so
-// there is no end to them. Further ones are only counted.
+// mostKnown bounds the remembered pairs of address and kind, since source addresses can be forged. Further pairs are
+// counted, but not logged.
 const mostKnown = 1000
 
 // Log counts and logs refusals. A nil Log does nothing. All methods may be called concurrently.
@@ -61,7 +61,7 @@ func New(r prometheus.Registerer, l *slog.Logger) *Log {
 	return &Log{total: total, logger: l, known: map[pair]bool{}}
 }
 
-// Add notes that something from an address, with or without a port, was refused.
+// Add records a refusal. from is the sender's address, with or without a port.
 func (l *Log) Add(from string, k Kind, err error) {
 	if l == nil {
 		return
