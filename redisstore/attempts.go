@@ -8,7 +8,7 @@ import (
 
 const (
 	connectTimeout = 5 * time.Second        // or Config.Timeout, if that is longer
-	hedgeAfter     = 500 * time.Millisecond // without an answer, until the next attempt starts beside the others
+	hedgeAfter     = 500 * time.Millisecond // wait for a reply before another attempt starts in parallel
 	retryPause     = 50 * time.Millisecond  // after an attempt that did not reach Redis
 	refusedPause   = 500 * time.Millisecond // after one that Redis refused, as for a wrong password
 )

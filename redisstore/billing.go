@@ -14,7 +14,7 @@ import (
 // Lua has no calendar, and the period of a bucket with a billing day depends on its previous one. So each take of a quota
 // with bucket.Billing brings the boundaries around the present, from which the script chooses.
 
-// A period is the one that a take's own limit has at present. Its times are those of the script.
+// A period is the current quota period by a take's limit, which may differ from its bucket's. Its times are Unix microseconds.
 type period struct {
 	id         bucket.PeriodID
 	begin, end int64
@@ -38,7 +38,7 @@ func (p period) actual(reply []any) bucket.PeriodID {
 	return bucket.PeriodOf(time.UnixMicro(begin), time.UnixMicro(end))
 }
 
-// actualEnd is actual for the end of the period, in Unix nanoseconds.
+// actualEnd returns the end of the bucket's period in Unix nanoseconds: from the reply if it has one, or else from p.
 func (p period) actualEnd(reply []any) int64 {
 	end := p.end
 	if len(reply) == 2 {
@@ -74,21 +74,21 @@ func appendPeriods(args []any, t *bucket.Take, now time.Time) []any {
 	return args
 }
 
-// A calendar has two arguments of the script, and the time in which they hold.
+// A calendar caches the script's arguments for a quota's billing and period boundaries. They are valid between from and until.
 type calendar struct {
 	billing, boundaries string
 	from, until         time.Time
-	earliest            time.Time                // of the boundaries of the limit's own periods
+	earliest            time.Time                // start of the limit's previous period, the first of the boundaries
 	edited              atomic.Pointer[spanText] // the last result of periodOfEdit
 }
 
-// A spanText is a period, also as an argument of the script.
+// A spanText is a period with its encoding for the script.
 type spanText struct {
 	begin, end time.Time
 	text       string
 }
 
-// periodOfEdit returns the period into which the last edit has carried usage, or "" if the boundaries include it.
+// periodOfEdit encodes the period in which the limit was last edited. It returns "" if c.boundaries reach back that far.
 func (c *calendar) periodOfEdit(t *bucket.Take) string {
 	since := time.Unix(0, t.Since)
 	if t.Since == 0 || !since.Before(c.earliest) {
@@ -108,7 +108,7 @@ type calendarKey struct {
 	billing bucket.Billing
 }
 
-// calendars has the last calendar for each calendarKey. To make one takes longer than all else that a take costs the node.
+// calendars caches the latest calendar for each calendarKey, since computing one costs more than the rest of a take.
 var calendars sync.Map
 
 func calendarAt(l bucket.Limit, now time.Time) *calendar {
@@ -118,7 +118,7 @@ func calendarAt(l bucket.Limit, now time.Time) *calendar {
 			return c
 		}
 	}
-	plain, _ := l.WithBilling(bucket.Billing{}) // every quota can do without
+	plain, _ := l.WithBilling(bucket.Billing{}) // removing the billing cannot fail
 	own, other := boundariesAround(l, now), boundariesAround(plain, now)
 	c := &calendar{
 		billing: fmt.Sprint(key.billing.AnchorDay, key.billing.Keep.Microseconds(), periodKind(l)),

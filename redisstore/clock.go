@@ -18,7 +18,7 @@ var errOtherTime = errors.New("the check reached redis after its deadline, or th
 
 // A remoteClock estimates the time on one server. It lags by the time that a reply takes, so a deadline on it leaves room for that.
 type remoteClock struct {
-	ahead atomic.Int64 // of this machine, in nanoseconds; 0 until a reply has shown it
+	ahead atomic.Int64 // how far it is ahead of the local clock, in nanoseconds; 0 until a reply has shown it
 }
 
 func (c *remoteClock) at(local time.Time) time.Time { return local.Add(time.Duration(c.ahead.Load())) }
@@ -58,12 +58,12 @@ func otherTime(reply *redis.Cmd) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// retime prepares a check for the time that Redis has returned. It reports whether the check may be sent again.
+// retime encodes a check again with the time that Redis has returned. It returns false if that was already tried.
 func (j *job) retime(now time.Time) bool {
 	if j.retimed {
 		return false
 	}
 	j.retimed = true
-	_ = j.encode(now) // there was no error the first time
+	_ = j.encode(now) // cannot fail, since the job was encoded before
 	return true
 }

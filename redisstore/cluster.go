@@ -24,10 +24,10 @@ var errNodeGone = errors.New("redis cluster node does not answer")
 
 // cluster finds the nodes of a Redis Cluster. It loads their slots in the background.
 type cluster struct {
-	address address // of every node, without the host
+	address address // connection settings for all nodes, without a host
 	seeds   []string
 	shared  *shared
-	once    sync.Once // of start
+	once    sync.Once // makes start run once
 
 	stale chan struct{} // tells watch that the slots may have moved
 	tried chan struct{} // closed when the first load has ended, or the cluster is closed
@@ -62,7 +62,7 @@ func (c *cluster) start() {
 	})
 }
 
-// server waits for the first load no longer than a check waits for a connection.
+// server returns the node that has a key. It waits for the first slot map until Config.Timeout after the start.
 func (c *cluster) server(ctx context.Context, key string) (*server, error) {
 	c.start()
 	select {
@@ -99,7 +99,7 @@ func (c *cluster) loaded(ctx context.Context) (*slotMap, error) {
 	return c.slots, nil
 }
 
-// reload has the slots loaded again soon. It does not wait, and takes no lock.
+// reload requests a refresh of the slot map. It does not wait, and takes no lock.
 func (c *cluster) reload() { notify(c.stale) }
 
 // watch loads the slots, again and again, until ctx ends.
@@ -146,8 +146,8 @@ func (c *cluster) load(ctx context.Context, nodes []string) (*slotMap, error) {
 	return nil, first
 }
 
-// adopt takes the result of a load. It connects to new primaries before checks need them, and forgets other
-// nodes if they fail. One that works may be importing its first slot.
+// adopt installs a newly loaded slot map, and connects to new primaries before checks need them. It drops other nodes
+// only if they are unreachable, since a working one may be importing its first slot.
 func (c *cluster) adopt(slots *slotMap, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -24,7 +24,7 @@ type conn struct {
 	*redis.Client
 	socket      net.Conn
 	greeted     bool // Redis has accepted the password and the database
-	lacksScript bool // the first check of the next pipeline has to bring it along
+	lacksScript bool // Redis has replied NOSCRIPT, so the next pipeline starts with EVAL
 }
 
 // dial opens a connection, with TLS if the address has it. The first command authenticates and selects the
@@ -69,7 +69,7 @@ func (a address) connOver(socket net.Conn) *conn {
 		ContextTimeoutEnabled:    true,
 		MaxRetries:               -1,
 		DialerRetries:            1,
-		PoolSize:                 4, // after as many failed dials, go-redis goes on dialling in a goroutine
+		PoolSize:                 4, // with a smaller pool, a failed dial would make go-redis keep dialling in the background
 		PipelinePoolSize:         -1,
 		DisableIdentity:          true,
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
@@ -92,7 +92,7 @@ func (c *conn) run(ctx context.Context, f func() error) error {
 	return err
 }
 
-// visit calls f with a connection of its own.
+// visit calls f with a new connection, and closes that afterwards.
 func (a address) visit(ctx context.Context, f func(*conn) error) error {
 	c, err := a.dial(ctx)
 	if err != nil {
@@ -118,8 +118,8 @@ func (a address) connect(ctx context.Context, script *redis.Script) (*conn, erro
 	return c, nil
 }
 
-// load makes the script known. It asks first, since Redis answers a command of this size from a client without a password with
-// a protocol error, which hides the cause.
+// load loads the script into Redis. It sends SCRIPT EXISTS first, since Redis rejects a large command from an
+// unauthenticated client with a protocol error, which hides the cause.
 func (c *conn) load(ctx context.Context, script *redis.Script) error {
 	known, err := script.Exists(ctx, c).Result()
 	if err = c.unusable(err); err != nil || slices.Contains(known, true) {

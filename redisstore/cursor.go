@@ -20,7 +20,7 @@ var errForeignCursor = fmt.Errorf("%w: expected the next_cursor of a page for th
 // mostRecent bounds listCursor.recent.
 const mostRecent = 64
 
-// A listCursor says where a listing goes on. It has no address and nothing of the node that made it.
+// A listCursor is the position at which a listing continues. It has no node-specific state, so any node can use it.
 type listCursor struct {
 	cursorHead
 	// recent has the hashes of the last keys that were listed from this server, the oldest first. When its table has shrunk,
@@ -50,20 +50,20 @@ func (c *listCursor) remember(hash uint64) {
 	c.recent = append(c.recent[max(len(c.recent)+1-mostRecent, 0):], hash)
 }
 
-// covers reports whether recent has all keys that SCAN may repeat, now that the database has so many keys. These are the
-// keys of one bucket of the table, which has replaced about Keys/keys buckets.
+// covers reports whether recent has all keys that SCAN may repeat after the database has shrunk from c.Keys to keys.
+// SCAN repeats one bucket of Redis's hash table, into which about c.Keys/keys earlier buckets were merged.
 func (c *listCursor) covers(keys uint64) bool {
-	const margin = 8 // buckets have several keys
+	const margin = 8 // a bucket of the hash table can have several keys
 	if c.Listed <= mostRecent {
 		return true
 	}
-	span := mostRecent * max(float64(c.Scanned)/float64(c.Listed), 1) // keys of all limits among the recent ones
+	span := mostRecent * max(float64(c.Scanned)/float64(c.Listed), 1) // how many keys were scanned to find the recent ones
 	return margin*float64(c.Keys) <= span*float64(keys)
 }
 
 // encode returns the cursor as text for a URL.
 func (c *listCursor) encode(q bucket.UsageQuery) string {
-	b, _ := binary.Append(nil, binary.BigEndian, c.cursorHead) // both have a fixed size
+	b, _ := binary.Append(nil, binary.BigEndian, c.cursorHead) // cannot fail for values of a fixed size
 	b, _ = binary.Append(b, binary.BigEndian, c.recent)
 	return base64.RawURLEncoding.EncodeToString(binary.BigEndian.AppendUint32(b, checksum(b, q)))
 }

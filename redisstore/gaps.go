@@ -9,10 +9,11 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// gapsKey has no colon, so no listing takes it for a bucket.
+// gapsKey is the Redis key of the record of gaps in usage reports. It has no colon, so no listing takes it for a bucket.
 const gapsKey = "tokenring{}gaps"
 
-// swapGaps uses only commands that the ACLs of earlier releases allow. ARGV is the expected tag, the new one, and the new data.
+// swapGaps is the script behind SwapGaps. It uses only commands that the ACLs of earlier releases allow. ARGV is the
+// expected tag, the new one, and the new data.
 const swapGaps = `
 local time, stored = redis.call('TIME'), redis.call('HMGET', KEYS[1], 'tag', 'data')
 local tag = stored[1] or ''
@@ -50,7 +51,7 @@ func (s *Store) SwapGaps(ctx context.Context, old, next []byte) (stored []byte, 
 	return stored, time.Unix(seconds, micros*1000), nil
 }
 
-// tagOf stands for a record, so that one that has not changed is not sent.
+// tagOf returns a hash of a record, which works like an ETag: an unchanged record need not be sent.
 func tagOf(data []byte) string {
 	if len(data) == 0 {
 		return ""

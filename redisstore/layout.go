@@ -32,13 +32,13 @@ func (s *shards) layout(ctx context.Context) (layout, error) {
 		}
 		l.servers, names = append(l.servers, sv.address), append(names, sv.name)
 	}
-	if len(names) == 1 { // each node may have another address for it
+	if len(names) == 1 { // leave id 0, since nodes may reach the one server by different addresses
 		l.owns = func(address, string) bool { return true }
 		return l, nil
 	}
 	l.id = uint32(xxhash.Sum64String(strings.Join(names, ",")))
 	l.owns = func(a address, key string) bool {
-		sv, _ := s.server(ctx, key) // shards always find one
+		sv, _ := s.server(ctx, key) // never fails for shards
 		return sv.address == a
 	}
 	return l, nil

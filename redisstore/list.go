@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	scanCount = 256                    // keys for one SCAN and one pipeline of reads; checks wait for these
+	scanCount = 256                    // keys per SCAN and per pipeline of reads; small, since Redis runs no check meanwhile
 	pageTime  = 500 * time.Millisecond // after which a page ends, even if it is empty
 )
 
@@ -45,8 +45,8 @@ func (s *Store) Usage(ctx context.Context, q bucket.UsageQuery, cursor string, m
 	return rows, next, err
 }
 
-// keys is Usage for the keys of a limit of any kind. The caller may delete them meanwhile, so a key can be listed twice. The first
-// byte of a cursor is the position of a kind.
+// keys is Usage for the keys of a limit of any kind. The caller may delete them meanwhile, so a key can be listed
+// twice. The first byte of a cursor says which kind of limit is being scanned.
 func (s *Store) keys(ctx context.Context, q bucket.UsageQuery, cursor string, most int) ([]bucket.KeyUsage, string, error) {
 	kinds := [...]string{"", "quota", "window", "concurrent"}
 	cursor = cmp.Or(cursor, "0")
@@ -76,7 +76,7 @@ func (s *Store) keys(ctx context.Context, q bucket.UsageQuery, cursor string, mo
 // A selection says which buckets a listing has.
 type selection struct {
 	kind   string   // as in keyOf
-	fields []string // whose values row gets
+	fields []string // the hash fields whose values are passed to row
 	// row returns the row of a bucket without its key. Used is 0 if the listing leaves it out.
 	row func(key string, values []any, now time.Time) bucket.KeyUsage
 }

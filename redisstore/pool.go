@@ -15,7 +15,7 @@ const (
 
 var errConnecting = errors.New("no connection yet")
 
-// start has the connections opened in the background. It may be called twice.
+// start begins to open connections in the background. It may be called twice.
 func (s *server) start() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -112,8 +112,8 @@ func (s *server) downLocked(err error) {
 	s.windDownLocked()
 }
 
-// probe tests the connection that has been idle longest, so that a check is not the first to find it closed.
-// It leaves a connection for checks: if one is in use, they do the testing.
+// probe tests the connection that has been idle longest, so that a check is not the first to find it closed. It does
+// nothing unless all connections are idle, so that one stays free for checks.
 func (s *server) probe(ctx context.Context) {
 	s.mu.Lock()
 	if len(s.idle) < connections {
@@ -140,8 +140,8 @@ func (s *server) releaseLocked(c *conn) {
 	s.windDownLocked()
 }
 
-// discard has a failed connection replaced. Its unsent checks return to the head of the queue, or fail with err
-// if new connections have not helped either.
+// discard closes a failed connection, which maintain then replaces. Its unsent checks return to the head of the queue,
+// or fail with err if new connections have not helped either.
 func (s *server) discard(c *conn, unsent []*job, err error) {
 	c.close()
 	s.mu.Lock()
@@ -170,7 +170,7 @@ func (s *server) windDownLocked() {
 	s.stop()
 	s.overdue.Stop()
 	for _, c := range s.idle {
-		s.shared.running.Go(c.close) // with TLS, that writes to the network
+		s.shared.running.Go(c.close) // in the background, since closing a TLS connection writes to the network
 	}
 	s.open -= len(s.idle)
 	s.idle = nil
@@ -193,7 +193,7 @@ func (s *server) failing() bool {
 	return s.down != nil && !errors.Is(s.down, errConnecting)
 }
 
-// suspectSlots has the slots of a cluster loaded again, since a replica may have replaced this node.
+// suspectSlots requests a refresh of the cluster's slot map, since a replica may have replaced this node.
 func (s *server) suspectSlots() {
 	if s.cluster != nil {
 		s.cluster.reload()

@@ -13,9 +13,9 @@ import (
 // prolongBatch is how many buckets Prolong rewrites in one pipeline, for which checks may have to wait.
 const prolongBatch = 64
 
-// Prolong gives the buckets of a quota its present billing, if that keeps them for longer. A bucket adopts an edit with its
-// next take, so without this call an idle one expires as its old limit says. Current sets the present limit in a take
-// that has a name and a key, as for [bucket.Store.FollowEdits].
+// Prolong applies a quota's current billing settings to its stored buckets, if that extends their expiry. A bucket
+// adopts an edit with its next take, so without this call an idle one expires as its old limit says. Current sets the
+// present limit in a take that has a name and a key, as for [bucket.Store.FollowEdits].
 //
 // It scans all keys, and returns how many buckets it has rewritten. It goes on after an error, and returns the first. Several
 // nodes may call it at once.
@@ -65,7 +65,7 @@ func (s *Store) rewriteAll(ctx context.Context, name string, outdated selection,
 	return rewritten, nil
 }
 
-// rewrite has buckets adopt their present limit, by a charge of nothing.
+// rewrite applies the current limit to buckets, by charging each 0 tokens.
 func (s *Store) rewrite(ctx context.Context, name string, rows []bucket.KeyUsage, current func(*bucket.Take) bool) (rewritten int, first error) {
 	takes := make([]bucket.Take, 0, len(rows))
 	for _, row := range rows {

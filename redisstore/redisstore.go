@@ -96,8 +96,8 @@ type Config struct {
 	// URL names the servers: redis://, rediss:// or unix://. Several URLs, separated by commas, are shards. A
 	// Redis Cluster is redis+cluster:// with the addresses of some nodes.
 	URL     string
-	Timeout time.Duration // of a round trip, and of the wait for a connection; 100 ms
-	IdleTTL time.Duration // time without checks after which a bucket that never refills is dropped; 1 h
+	Timeout time.Duration // for a round trip, and for the wait for a connection; default 100 ms
+	IdleTTL time.Duration // time without checks after which a bucket that never refills is dropped; default 1 h
 	Logger  *slog.Logger  // logs why checks are not decided, at most every ten seconds; nil logs nothing
 }
 
@@ -129,9 +129,9 @@ type Store struct {
 	idle   int64 // IdleTTL in milliseconds
 	shared *shared
 
-	uptime atomic.Pointer[func() time.Duration] // nil before Informed
+	uptime atomic.Pointer[func() time.Duration] // time since Informed was first called; nil until then
 
-	gapsConn spare // of SwapGaps
+	gapsConn spare // the connection for SwapGaps
 }
 
 // shared is what all servers of a store use together.
@@ -140,13 +140,13 @@ type shared struct {
 	connectTimeout time.Duration // of opening a connection
 	probeEvery     time.Duration // between two probes of a server
 	script         *redis.Script
-	clock          func(context.Context, redis.Pipeliner) *redis.TimeCmd // what the script reads, for listings
+	clock          func(context.Context, redis.Pipeliner) *redis.TimeCmd // reads the clock that the script uses, for listings
 	failures       failureLog
-	refused        map[string]*atomic.Uint64 // by the keys of refusals
+	refused        map[string]*atomic.Uint64 // counts of refused writes, by error code
 	running        sync.WaitGroup            // goroutines that connect or send checks
 }
 
-// silenceLibrary writes a global variable, which running stores read.
+// silenceLibrary turns off go-redis's log. It runs only once, since it writes a global variable that running stores read.
 var silenceLibrary = sync.OnceFunc(logging.Disable)
 
 // New returns a store for the servers of the URL. It does not connect: see Start. It also turns off

@@ -54,7 +54,7 @@ func refusalCause(reply error) string {
 	return ""
 }
 
-// A refusedWrite is the error of an operation that Redis could not count. Package node knows it by its method.
+// A refusedWrite is the error of an operation that Redis could not count. Package node detects it by the method TokensLeft.
 type refusedWrite struct {
 	error
 	left int64
@@ -65,15 +65,16 @@ func (e refusedWrite) Unwrap() error { return e.error }
 // TokensLeft returns what the bucket has without this operation, or math.MaxInt64 if that is not known.
 func (e refusedWrite) TokensLeft() int64 { return e.left }
 
-// A refusal is the last one of a server.
+// A refusal records the last write that a server has refused.
 type refusal struct {
 	cause string
 	err   error
 	at    time.Time
 }
 
-// refusalLasts is how long after a refusal checks do not try to write. A full Redis accepts some writes as its keys expire. These
-// go to the usage that the node owes, which it sends more often than this. Redis would otherwise allow the same tokens again.
+// refusalLasts is how long checks stay read-only after Redis has refused a write. A full Redis accepts a few writes as
+// keys expire. Those must go to the node's unwritten usage, which is retried more often than this, or Redis would allow
+// the same tokens again.
 const refusalLasts = 500 * time.Millisecond
 
 // refused reports a refusal. It turns the job into a dry run that has to be sent, or finishes it.
@@ -86,7 +87,7 @@ func (s *server) refused(j *job, reply error) (again bool) {
 		j.finish(bucket.Outcome{Err: refusedWrite{err, math.MaxInt64}})
 		return false
 	}
-	_ = j.encode(s.clock.at(time.Now())) // there was no error the first time
+	_ = j.encode(s.clock.at(time.Now())) // cannot fail, since the job was encoded before
 	return true
 }
 
@@ -97,15 +98,15 @@ func (s *server) recentRefusal() *refusal {
 	return nil
 }
 
-// anticipateRefusal treats a new job as refused if another one has just been. That includes dry runs, which would not see owed
-// charges. Slots are never owed, and a full Redis accepts them, since their script deletes before it writes.
+// anticipateRefusal treats a new job as refused if the server has just refused a write. That includes dry runs, which would miss
+// unwritten charges. Concurrency limits are exempt after OOM: their script deletes before it writes, which a full Redis accepts.
 func (s *server) anticipateRefusal(j *job) {
 	if last := s.recentRefusal(); last != nil && (last.cause != "OOM" || !j.take.Limit.Concurrent()) {
 		j.makeDry(last.err)
 	}
 }
 
-// makeDry returns false for an operation that has no use without its write.
+// makeDry turns a job into a read-only dry run. It returns false for an operation that is useless without its write.
 func (j *job) makeDry(refusal error) bool {
 	t := &j.take
 	op := t.Op()
@@ -121,7 +122,8 @@ func (j *job) makeDry(refusal error) bool {
 	return true
 }
 
-// unwritten returns the outcome of a refused job, given that of its dry run. Denials and peeks stand.
+// unwritten returns the outcome of a refused job, given that of its dry run. Denials and peeks need no write, and are
+// returned unchanged.
 func (j *job) unwritten(dry bucket.Outcome) bucket.Outcome {
 	switch {
 	case dry.Err != nil:

@@ -33,10 +33,10 @@ func concatenate(names ...string) string {
 	return script.String()
 }
 
-// nanosecond is n in lua/rate.lua if a unit is a nanosecond.
+// nanosecond is the refill per microsecond (n in lua/rate.lua) of a bucket that counts in nanoseconds.
 const nanosecond = 1000
 
-// maxUnits bounds the capacity of a bucket with its reservations, and how many units come back in a microsecond.
+// maxUnits bounds the capacity of a bucket with its reservations, and how many units refill in a microsecond.
 const maxUnits = 1 << 51
 
 // maxTime is the latest time in microseconds since 1970 that the script can count with.
@@ -49,8 +49,7 @@ func Supports(l bucket.Limit) error {
 	return err
 }
 
-// units returns a limit in the units of the script: n units come back in a microsecond, and a token has d
-// units.
+// units returns a limit in the units of the script: n units refill in a microsecond, and a token has d units.
 func units(l bucket.Limit) (n, d int64, err error) {
 	if l.Kind() != "" {
 		if l.Burst() > maxUnits {
@@ -59,7 +58,7 @@ func units(l bucket.Limit) (n, d int64, err error) {
 		return 0, 1, nil
 	}
 	tokens, per := l.Rate()
-	shared := gcd(1000, int64(per)) // common to the nanoseconds of a microsecond and those of the rate
+	shared := gcd(1000, int64(per)) // reduces the fraction; a microsecond has 1000 ns
 	n, d = tokens*(1000/shared), int64(per)/shared
 	if most := maxUnits / (1000 / shared); tokens > most {
 		return 0, 0, fmt.Errorf("%w in redis: rate of %d tokens in %v is too high, at most %d",
@@ -85,8 +84,8 @@ func gcd(a, b int64) int64 {
 	return a
 }
 
-// storeKey returns the key of a bucket. Each kind of limits has keys of its own, so that older programs,
-// which know only rates, do not misread the others.
+// storeKey returns the key of a bucket. Each kind of limits has keys of its own, so that older releases, which know
+// only rates, do not misread the others.
 func storeKey(t *bucket.Take) string {
 	kind := ""
 	switch {
@@ -123,7 +122,8 @@ func (s *Store) scriptArgs(t *bucket.Take, now time.Time) ([]any, error) {
 	}
 	n, d, err := units(t.Limit)
 	if tokens, per := t.Limit.Rate(); t.Replace && t.Limit.Kind() == "" && tokens == 1 {
-		// The script compares such limits by time, so all of them have nanoseconds as their units.
+		// Each such check brings its own rate, so the script counts in nanoseconds of refill time, which all rates have
+		// in common.
 		n, d = nanosecond, int64(per)
 		if t.Limit.FillTime() > maxUnits {
 			err = fmt.Errorf("%w in redis: the bucket fills in %v: expected at most 26 days, by a smaller burst or a higher rate",
@@ -185,7 +185,7 @@ func (s *Store) scriptArgs(t *bucket.Take, now time.Time) ([]any, error) {
 		args = append(args, t.Since/int64(time.Microsecond), id, age, ceilMicros(t.Age))
 	}
 	if extended {
-		args = append(args, options, "") // job.setDeadline fills in the second
+		args = append(args, options, "") // the empty one is the deadline, which job.setDeadline fills in
 	}
 	if periods {
 		args = appendPeriods(args, t, now)
@@ -240,7 +240,7 @@ func micros(t time.Time) int64 { return min(t.UnixMicro(), maxTime) }
 
 func idArgs(t *bucket.Take) (id, age string) {
 	if t.ID.Seq != 0 {
-		id = fmt.Sprintf("%016x", t.ID.Stream+t.ID.Seq) // streams are random, so their ranges do not meet
+		id = fmt.Sprintf("%016x", t.ID.Stream+t.ID.Seq) // stream ids are random, so the sums of different streams do not collide
 	}
 	if t.Repeat {
 		age = strconv.FormatInt(max(time.Since(time.Unix(0, t.ID.Sent)).Milliseconds(), 0)+1, 10)

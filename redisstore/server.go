@@ -41,7 +41,7 @@ type server struct {
 	// fired, they fail with down instead.
 	overdue  *time.Timer
 	down     error
-	failures int // round trips in a row that have cost their connection
+	failures int // consecutive round trips that have broken their connection
 }
 
 func newServer(a address, sh *shared, c *cluster) *server {
@@ -62,7 +62,7 @@ func (s *server) add(jobs []*job) {
 	s.dispatchLocked()
 }
 
-// dispatchLocked has the queue sent by an idle connection, if there is one.
+// dispatchLocked starts sending the queue on an idle connection, if there is one.
 func (s *server) dispatchLocked() {
 	if n := len(s.idle); n > 0 && len(s.queue) > 0 {
 		c := s.idle[n-1]

@@ -93,10 +93,10 @@ func element[T any](array any, i int) (value T, ok bool) {
 func reachable(addr, origin string) string {
 	colon := strings.LastIndexByte(addr, ':') // Redis writes IPv6 addresses without brackets
 	if colon < 0 {
-		return addr // dialling says what is wrong
+		return addr // the dial will report the invalid address
 	}
 	host, port := strings.Trim(addr[:colon], "[]"), addr[colon+1:]
-	originHost, originPort, _ := net.SplitHostPort(origin) // it was dialled
+	originHost, originPort, _ := net.SplitHostPort(origin) // cannot fail, since origin has been dialled
 	remoteLoopback := net.ParseIP(host).IsLoopback() && !isLocal(originHost)
 	if host == "" || host == "?" || remoteLoopback {
 		host = originHost

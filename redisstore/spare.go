@@ -9,12 +9,12 @@ import (
 type spare struct {
 	mu     sync.Mutex // guards what follows
 	idle   *conn
-	to     address // of idle
+	to     address // the server to which idle is connected
 	closed bool
 }
 
-// use is address.visit for a function that may be repeated. Any error ends the connection, since its address may lead to a new
-// primary by now.
+// use calls f with the kept connection, and again with a new one if that fails. Any error ends the connection, since
+// its address may lead to a new primary by now.
 func (s *spare) use(ctx context.Context, a address, f func(*conn) error) error {
 	try := func(c *conn) error {
 		err := c.run(ctx, func() error { return f(c) })
@@ -44,7 +44,7 @@ func (s *spare) take(a address) (c *conn) {
 	return c
 }
 
-// put returns the connection that there is no room for, or nil.
+// put keeps a connection for the next call. It returns one that the caller must close, or nil.
 func (s *spare) put(c *conn, a address) (surplus *conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -56,7 +56,7 @@ func numbers(field any) (all [3]int64) {
 	for i := 0; i < len(all) && rest != ""; i++ {
 		var word string
 		word, rest, _ = strings.Cut(rest, " ")
-		all[i], _ = strconv.ParseInt(word, 10, 64) // the script has written it
+		all[i], _ = strconv.ParseInt(word, 10, 64) // the script writes only valid numbers
 	}
 	return all
 }
@@ -80,7 +80,7 @@ func (b storedQuota) usage(q bucket.UsageQuery, at time.Time) (row bucket.KeyUsa
 	return row
 }
 
-// follows is Span.Follows of bucket/internal/calendar.
+// follows reports whether no whole period lies between previous and u. It mirrors Span.Follows in bucket/internal/calendar.
 func follows(u, previous bucket.KeyUsage) bool {
 	shorter, longer := min(u.End-u.Begin, previous.End-previous.Begin), max(u.End-u.Begin, previous.End-previous.Begin)
 	return u.Begin <= previous.End || longer/3 < shorter && u.Begin-previous.End <= min(int64(22*time.Hour), shorter-int64(2*time.Hour))

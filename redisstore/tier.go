@@ -12,7 +12,7 @@ import (
 
 // This file reads what lua/tier.lua writes.
 
-// A storedTier is what applied last in one period. The zero value stands for a missing field.
+// A storedTier has the plan, quota and billing day that a key had last in one period. The zero value stands for a missing field.
 type storedTier struct {
 	end   int64 // Unix nanoseconds
 	quota int64
@@ -29,7 +29,7 @@ func parseTier(field any) storedTier {
 	return storedTier{n[0] * int64(time.Microsecond), n[1], int(n[2]), words[3]}
 }
 
-// tierOf is Cell.TierOf of bucket/internal/algo.
+// tierOf returns the plan and quota of the period with the given end. It mirrors Cell.TierOf in bucket/internal/algo.
 func (b storedQuota) tierOf(end, used int64) storedTier {
 	distance := func(t storedTier) int64 { return max(t.end-end, end-t.end) }
 	t := b.tier
@@ -75,8 +75,8 @@ func cutNotice(values []any) ([]any, bucket.Notice) {
 	return values, bucket.Notice{Value: int64(value), Known: true, Swapped: text[0] == '+'}
 }
 
-// redate prepares a check for the billing day of its key, if the script has returned only that and its time. It reports whether
-// the check has to be sent again.
+// redate handles a reply that has only Redis's time and the key's stored billing day: it encodes the check again for
+// that day. It reports whether the check has to be sent again.
 func (j *job) redate(reply *redis.Cmd) bool {
 	values, err := reply.Int64Slice()
 	if err != nil || len(values) != 2 {
@@ -89,6 +89,6 @@ func (j *job) redate(reply *redis.Cmd) bool {
 		return false
 	}
 	j.take.Limit, j.take.Tier.KeepsDay = l, false
-	_ = j.encode(time.UnixMicro(values[0])) // there was no error the first time
+	_ = j.encode(time.UnixMicro(values[0])) // cannot fail, since the job was encoded before
 	return true
 }

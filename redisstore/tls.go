@@ -13,7 +13,7 @@ func tlsConfig(host string) *tls.Config {
 // tlsSettings returns the settings for one connection. A node of a Redis Cluster may have a certificate for its own host, or one
 // for the first host of the URL: managed clusters announce IP addresses, and share the certificate of their endpoint.
 func (a address) tlsSettings() *tls.Config {
-	host, _, _ := net.SplitHostPort(a.addr) // dialling says what is wrong
+	host, _, _ := net.SplitHostPort(a.addr) // the dial will report an invalid address
 	seed := a.tls.ServerName
 	if host == seed {
 		return a.tls
@@ -24,7 +24,7 @@ func (a address) tlsSettings() *tls.Config {
 	}
 	c.InsecureSkipVerify = true // the built-in verification accepts only one name
 	c.VerifyConnection = func(state tls.ConnectionState) error {
-		leaf := state.PeerCertificates[0] // a client always has one
+		leaf := state.PeerCertificates[0] // never empty on the client side
 		options := x509.VerifyOptions{DNSName: host, Roots: c.RootCAs, Intermediates: x509.NewCertPool()}
 		for _, cert := range state.PeerCertificates[1:] {
 			options.Intermediates.AddCert(cert)

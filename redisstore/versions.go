@@ -20,7 +20,7 @@ func (s *Store) Informed() {
 	s.uptime.CompareAndSwap(nil, new(func() time.Duration { return time.Since(since) }))
 }
 
-// uptimeArg returns the argument uptime of the script.
+// uptimeArg returns the script's argument uptime: the milliseconds since Informed, -1 before that, or "" without Take.Own.
 func (s *Store) uptimeArg(t *bucket.Take) any {
 	if !t.Own {
 		return ""
