@@ -1,18 +1,16 @@
-// Package ring computes placement: which node of the cluster should hold each partition. Every node computes
-// it for itself.
+// Package ring computes placement: which node of the cluster should own each partition. Every node computes it for itself.
 //
-// A partition is one of 4093 slices of all keys. The hash of a limit's name and a key says which. A Placement
-// maps each partition to a member of the cluster. It depends only on the set of member ids, so all nodes that
-// know the same members compute the same table without a question to each other.
+// A partition is one of 4093 slices of all keys. The hash of a limit's name and a key says which. A Placement maps each
+// partition to a member of the cluster. It depends only on the set of member ids, so all nodes that know the same
+// members compute the same table without coordination.
 //
 //	(limit, key) ── Partition ──> 0..4092 ── Placement.Owner ──> member id
 //
 // The table comes from consistent hashing with bounded loads (github.com/buraksezer/consistent). When a
 // member joins or leaves, hardly more partitions move than must, and all members have about the same number.
 //
-// A Placement never changes. A Placer makes one after another: it keeps the hash ring and only adds and
-// removes members, since it takes seconds to build a large ring anew. The heir of a partition is its owner in
-// the placement without the present owner, which Without returns.
+// A Placement never changes. A Placer makes one after another: it keeps the hash ring and only adds and removes members, since it
+// takes seconds to build a large ring anew. Without returns the placement that would follow if a member left.
 //
 // Redis Cluster clients choose a node by a key's hash slot, which is independent of that hash. So buckets whose name begins
 // with SlotPrefix get their partition from the slot instead. They have names of their own because no existing bucket may move.
@@ -72,7 +70,7 @@ func Partition(limit, key string) int {
 	return int(xxhash.Sum64(id) % Partitions)
 }
 
-// A Placement says for every partition which member should hold it. It never changes.
+// A Placement says for every partition which member should own it. It never changes.
 type Placement struct {
 	members []string // sorted
 	owners  [Partitions]int16
@@ -81,7 +79,7 @@ type Placement struct {
 // Members returns the sorted ids of the members. The caller must not change the slice.
 func (p *Placement) Members() []string { return p.members }
 
-// Owner returns which member should hold a partition, as an index into Members, or -1 without members.
+// Owner returns which member should own a partition, as an index into Members, or -1 without members.
 func (p *Placement) Owner(partition int) int { return int(p.owners[partition]) }
 
 // Count returns how many partitions a member has, given its index in Members.

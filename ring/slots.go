@@ -5,8 +5,8 @@ import "strings"
 // Slots is how many hash slots Redis Cluster divides its keys into.
 const Slots = 16384
 
-// SlotPrefix begins the names under which buckets are placed by the hash slot of their key. With its spaces it begins no name
-// of a limit. It is stored and sent to other nodes, so it must not change.
+// SlotPrefix begins the names under which buckets are placed by the hash slot of their key. Its spaces keep it from
+// clashing with the name of a limit. It is stored and sent to other nodes, so it must not change.
 const SlotPrefix = "redis slots "
 
 // crcTable is that of CRC-16/XMODEM.
