@@ -18,7 +18,7 @@ func ValidHost(s string) bool {
 	})
 }
 
-// ValidPort reports whether s is a port number from lowest on.
+// ValidPort reports whether s is a port number of at least lowest.
 func ValidPort(s string, lowest uint64) bool {
 	n, err := strconv.ParseUint(s, 10, 16)
 	return err == nil && n >= lowest

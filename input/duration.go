@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// A unit is a number of one of the units of time.ParseDuration.
+// A unit is a multiple of a unit that time.ParseDuration knows, such as 24 h for a day.
 type unit struct {
 	times  float64
 	symbol string
@@ -71,7 +71,7 @@ func plainPart(part string) string {
 	if u.times != 1 {
 		n, _ := strconv.ParseFloat(number, 64) // an infinite result is refused later
 		switch found[2] + word {
-		case "d", "w": // as releases compute them, down to the nanosecond, since the length identifies a quota's period
+		case "d", "w": // round exactly as earlier releases do, since the length identifies a quota's period
 			number = strconv.FormatFloat(24*(u.times/24*n), 'f', -1, 64)
 		default:
 			number = strconv.FormatFloat(u.times*n, 'f', 9, 64) // rounded, or 0.7 days would lack a nanosecond

@@ -106,7 +106,7 @@ func Bool(s string) (bool, error) {
 	return on, nil
 }
 
-// Cut returns the beginning of a text in UTF-8: at most so many bytes, and no part of a character.
+// Cut truncates a UTF-8 text to a number of bytes, without splitting a character.
 func Cut(s string, most int) string {
 	if len(s) <= most {
 		return s

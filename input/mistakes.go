@@ -121,7 +121,7 @@ func (r *lineReader) Read(to []byte) (int, error) {
 	return n, nil
 }
 
-// A place is where a field or the dash of a list stands in its line.
+// A place is the column at which a field or a list's dash begins.
 type place struct {
 	isDash bool
 	column int // from 0 on
@@ -174,10 +174,10 @@ func misplaced(lines []string) *LineError {
 
 func abs(n int) int { return max(n, -n) }
 
-// openPlaces returns the places where the next line may go on with a field or a list, and the line of each.
+// openPlaces returns the columns at which the next line may continue a mapping or a list, each with the last line that used it.
 func openPlaces(lines []string) map[place]int {
 	open := map[place]int{}
-	least := math.MaxInt // what is further to the right has ended
+	least := math.MaxInt // smallest indentation so far; earlier blocks that are indented further are closed
 	for at := len(lines); at > 0 && least > 0; at-- {
 		if isBlank(lines[at-1]) {
 			continue

@@ -5,8 +5,8 @@ import (
 	"net/netip"
 )
 
-// NetworkWarning says what a network stands for that was written as one of its addresses, such as
-// 10.0.0.1/8. Its author may have meant this address alone. It returns "" if nothing looks wrong.
+// NetworkWarning returns a warning for a CIDR prefix with host bits set, such as 10.0.0.1/8, whose author may have
+// meant only that address. Otherwise it returns "".
 func NetworkWarning(p netip.Prefix) string {
 	if p == p.Masked() {
 		return ""
