@@ -71,9 +71,9 @@ func (g *Ledger) hasUnusedCredit(before int64) bool {
 // old refund of tokens that were never taken would pay for the owed usage of a later failure.
 const maxCreditShift = int64(time.Minute)
 
-// take records that w has taken units, which have brought the bucket's usage to deficit. Merged credits must not cancel
-// them, so the share of w also grows by what is left of those. The usage that they were meant for may still arrive, so
-// w gets that amount as its own credit, which does not cancel its takes.
+// take records that w has taken units, which have brought the bucket's usage to deficit. Unused credits (refunds that
+// await their usage) must not cancel this take, so the share of w is raised to offset them. Their usage may still
+// arrive, so w gets the same amount as its own credit, which cancels only other writers' usage.
 func (g *Ledger) take(w Writer, units, deficit, at int64) {
 	credited := g.lastCredit()
 	keepsCredit := credited > g.ResetAt && !g.hasUnusedCredit(credited-maxCreditShift)
