@@ -12,8 +12,8 @@ type admission struct {
 	check   *Check
 	answer  *Answer
 	release func()      // has to be called when the handler has ended
-	outer   *admission  // a gRPC call's previous check of a quota
-	refused atomic.Bool // by a later check
+	outer   *admission  // the previous check of the same gRPC call that involves a quota
+	refused atomic.Bool // a later interceptor has refused the call
 }
 
 // admissionKey is the context key of a gRPC call's latest check of a quota.
@@ -44,7 +44,8 @@ func noteRefusal(ctx context.Context) {
 	}
 }
 
-// responded refunds what does not count. It must be called at most once.
+// responded refunds the whole check if the response does not count, or only its quotas if a later check has refused the
+// request. It must be called at most once.
 func (a *admission) responded(counts, refused bool) {
 	switch {
 	case !counts:
@@ -54,7 +55,8 @@ func (a *admission) responded(counts, refused bool) {
 	}
 }
 
-// onlyQuotas returns the check with only the costs that bill. Rates and windows guard against floods, also of refused requests.
+// onlyQuotas returns a copy of the check in which only quotas have a cost. Rates and windows are not refunded, because
+// they also protect against floods of refused requests.
 func (a *admission) onlyQuotas() *Check {
 	quotas := *a.check
 	quotas.Cost, quotas.Costs = 0, make([]int64, a.check.size())

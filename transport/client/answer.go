@@ -35,7 +35,7 @@ type Answer struct {
 	shadow       bool
 	hasLockout   bool
 	undelivered  bool   // no node has received the check, so nothing was counted
-	settled      uint32 // a bit for each limit of the check: see Client.Settle
+	settled      uint32 // one bit per limit of the check, set once Client.Settle has settled that limit
 	kind         tokenringv1.Kind
 	results      *[]Answer // a pointer keeps Answer comparable
 }
@@ -54,8 +54,8 @@ func (a Answer) Results() []Answer {
 // hasBucket reports whether the answer comes from a bucket. An unlimited key has one if its usage is counted.
 func (a *Answer) hasBucket() bool { return a.Burst > 0 || a.Burst < 0 && a.Period != "" }
 
-// answer returns the answer in a node's response to the check. decided is false if the node is too old for the check,
-// and has taken nothing. The answer then has an error, which counts unless another node decides.
+// answer converts a node's response to an Answer. decided is false if the node's release is too old for the check, in
+// which case it has taken nothing. The Answer then has an error, which the caller gets unless another node decides.
 func (c *Check) answer(r *tokenringv1.CheckResponse) (a Answer, decided bool) {
 	if c.sendsCosts() && r.Error == nil && len(r.Results) == 0 {
 		const message = "costs: the node is too old for a cost per limit, and has taken nothing: upgrade the nodes"

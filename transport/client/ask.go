@@ -16,12 +16,12 @@ import (
 
 // An outcome has the positions of the checks of a call that no node has decided.
 type outcome struct {
-	open []int // they have no answer
-	lost []int // a node may have applied them
+	open []int // checks without an answer
+	lost []int // checks whose response was lost, so a node may have applied them
 }
 
-// ask asks the nodes until all checks have an answer or the time is over. It repeats the negative charges that an older node
-// has refused as plain refunds. Its time counts from begin.
+// ask calls the nodes until all checks have an answer or the timeout, counted from begin, has passed. If a node of an
+// older release rejects a charge with a negative cost, ask retries it as a plain refund.
 func (c *Client) ask(ctx context.Context, begin time.Time, checks []Check, answers []Answer) outcome {
 	o := c.askOnce(ctx, begin, checks, answers)
 	var places []int
@@ -53,7 +53,7 @@ func (c *Client) ask(ctx context.Context, begin time.Time, checks []Check, answe
 	return o
 }
 
-// askOnce is ask without that repeat.
+// askOnce is ask without the retry of negative charges.
 func (c *Client) askOnce(ctx context.Context, begin time.Time, checks []Check, answers []Answer) (o outcome) {
 	open := make([]int, 0, len(checks))
 	var behind []int // refunds that have to follow a charge in the backlog
@@ -96,8 +96,8 @@ func (c *Client) askOnce(ctx context.Context, begin time.Time, checks []Check, a
 	return o
 }
 
-// askGroups asks for the checks of all groups at the same time. Its goroutines get copies, so that a single check and its answer
-// need no allocation.
+// askGroups sends all groups concurrently. Its goroutines work on copies of checks and answers, so that the caller's
+// slices do not escape to the heap.
 func (c *Client) askGroups(ctx context.Context, begin time.Time, checks []Check, answers []Answer, groups []group) (o outcome) {
 	sharedChecks, sharedAnswers := make([]Check, len(checks)), make([]Answer, len(answers))
 	copy(sharedChecks, checks)
@@ -115,7 +115,7 @@ func (c *Client) askGroups(ctx context.Context, begin time.Time, checks []Check,
 	return o
 }
 
-// askInTurn asks one node after another for the checks of a group. The time for that counts from begin.
+// askInTurn tries one node after another until the checks of a group are answered. The timeout counts from begin.
 func (c *Client) askInTurn(ctx context.Context, begin time.Time, checks []Check, answers []Answer, g *group) {
 	patience := c.timeout / 4
 	if deadline, ok := ctx.Deadline(); ok {
@@ -125,7 +125,7 @@ func (c *Client) askInTurn(ctx context.Context, begin time.Time, checks []Check,
 	links := c.allLinks()
 	var tried []*link
 	var doubtful []int // positions of checks that a node may have applied
-	// One node may only have restarted, and a peek may come before a repeat.
+	// Two extra attempts: one for a node that has merely restarted, and one for the peek that precedes a retry.
 	for range len(links) + 2 {
 		l, pace := g.first, &c.router.turns
 		if l != nil {
@@ -171,7 +171,8 @@ func (c *Client) askInTurn(ctx context.Context, begin time.Time, checks []Check,
 	c.conclude(checks, answers, g, doubtful)
 }
 
-// conclude answers the checks of a group that are in doubt, and leaves those open that have no answer.
+// conclude ends the attempts for a group. Checks whose response was lost (doubtful) are answered from their peeks, and
+// checks without any answer stay in g.open.
 func (c *Client) conclude(checks []Check, answers []Answer, g *group, doubtful []int) {
 	if len(doubtful) > 0 {
 		c.answerFromPeeks(checks, answers, doubtful)
@@ -191,7 +192,7 @@ func hasAlternative(links, tried []*link, l *link) bool {
 	return slices.ContainsFunc(links, func(other *link) bool { return other != l && !slices.Contains(tried, other) && other.mayAnswer() })
 }
 
-// askLocal asks the node in this process for the checks at some places. It always answers.
+// askLocal passes the checks at the indexes in open to the node in this process, which always responds.
 func (c *Client) askLocal(ctx context.Context, checks []Check, answers []Answer, open []int) {
 	requests := make([]*tokenringv1.CheckRequest, len(open))
 	for i, at := range open {
@@ -219,8 +220,8 @@ func (c *Client) awaitNode(ctx context.Context) {
 	}
 }
 
-// pick returns the next node in turn that will probably answer. If there is none, it returns the next node at
-// all. It leaves out the nodes that were tried, and returns nil if there is no other.
+// pick returns the next healthy node in round-robin order, or else a slow one, or else an unhealthy one. It skips the
+// nodes in tried, and returns nil if none is left.
 func (c *Client) pick(links, tried []*link) *link {
 	turn, count := c.next.Add(1), uint64(len(links))
 	var slow, unwell *link

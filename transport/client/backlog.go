@@ -21,11 +21,11 @@ var (
 
 // A backlog keeps the charges, refunds and releases that were not sent during an outage, until a node responds again.
 type backlog struct {
-	announced atomic.Bool // since it was last empty
+	announced atomic.Bool // the warning about the backlog has been logged since the backlog was last empty
 
 	mu         sync.Mutex // guards what follows; not held while sending
 	entries    []deferred
-	sending    *Check // the charge of the entry that has left entries to be sent
+	sending    *Check // the charge that is being sent, and is no longer in entries
 	delivering bool
 	ended      bool
 }
@@ -70,7 +70,8 @@ func (b *backlog) next() (d deferred, ok bool) {
 	return d, true
 }
 
-// overtakes reports whether a check is a refund for a key with a charge in the backlog. It would find nothing to refund.
+// overtakes reports whether a check is a refund for a key that has a charge in the backlog. If the refund were sent
+// first, there would be nothing to refund.
 func (c *Client) overtakes(check *Check) bool {
 	if check.sign() >= 0 || c.onFailure == Fail || c.breaker.open.Load() {
 		return false
@@ -100,7 +101,7 @@ func (b *backlog) putBack(d deferred) {
 	b.entries = slices.Insert(b.entries, 0, d)
 }
 
-// resumeBacklog starts to deliver the backlog in the background, if that is due.
+// resumeBacklog starts to deliver the backlog in the background, unless a delivery is running or the circuit breaker is open.
 func (c *Client) resumeBacklog() {
 	b := &c.backlog
 	b.mu.Lock()
@@ -159,7 +160,7 @@ func (b *backlog) pending() bool {
 
 // endBacklog delivers what it can, and logs the rest.
 func (c *Client) endBacklog(ctx context.Context) {
-	if ctx.Err() != nil { // as is that of a program which a signal has stopped
+	if ctx.Err() != nil { // typical when a signal has stopped the program
 		lastChance, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.timeout)
 		defer cancel()
 		ctx = lastChance
@@ -173,7 +174,7 @@ func (c *Client) endBacklog(ctx context.Context) {
 	}
 }
 
-// settle sends a charge or refund whose caller has no use for an error, now or after an outage.
+// settle sends a charge or refund, or adds it to the backlog during an outage. Errors are only logged.
 func (c *Client) settle(check Check) {
 	if d := c.deferSettlement(check); c.overtakes(&check) || !d.send() {
 		c.postpone(d)
@@ -207,7 +208,7 @@ func (c *Client) logDoubts(checks []Check, lost []int) {
 	}
 }
 
-// describeSettlement leaves out the key, which may be secret.
+// describeSettlement describes a charge or refund for the log. It omits the key, which may be secret.
 func (c *Check) describeSettlement() string {
 	kind, sign := "charge", int64(1)
 	if c.onlyRefunds() {

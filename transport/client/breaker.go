@@ -19,7 +19,7 @@ type breaker struct {
 	born        time.Time
 	silentSince atomic.Int64 // start of the first call since the last response, in nanoseconds since born; 0 if there is none
 	open        atomic.Bool
-	skipped     atomic.Uint64 // calls since it has opened
+	skipped     atomic.Uint64 // calls that were not sent since the breaker opened
 }
 
 // admit reports whether a call that began at this time may be sent.
@@ -59,8 +59,8 @@ func (c *Client) nodeResponded() {
 	}
 }
 
-// watch does the background work of a started client until it is closed. It probes before the breaker would open, since one
-// check without a response must not decide others.
+// watch does the background work of a started client until it is closed. It starts to probe the nodes before the
+// breaker would open, so that a single lost response does not open it.
 func (c *Client) watch() {
 	tick := time.NewTicker(max(min(c.timeout/4, probeEvery), time.Millisecond))
 	defer tick.Stop()
@@ -83,7 +83,7 @@ func (c *Client) watch() {
 
 func (c *Client) startProbe(l *link) {
 	if !l.Up() || l.probing.Swap(true) {
-		return // a new stream counts as a response
+		return // a link that is down needs no probe: reconnecting closes the breaker
 	}
 	c.background.Go(func() {
 		defer l.probing.Store(false)

@@ -7,17 +7,17 @@ import (
 )
 
 const (
-	cancellationMemory = time.Minute // for which the age of a cancelled wait counts
-	mostCancellations  = 16          // of the same buckets
+	cancellationMemory = time.Minute // how long a cancelled wait is remembered
+	mostCancellations  = 16          // remembered per set of buckets
 	mostCancelledLines = 256
-	smallestPattern    = 3 // fewer cancellations are no reason to risk a deadline
+	smallestPattern    = 3 // a call with a deadline ignores fewer cancellations than this
 )
 
-// cancellations has the ages at which waits were cancelled. A node cannot take their reservations back, so later calls
-// must not reserve beyond those ages: the queue would outgrow the patience of all callers.
+// cancellations records how long recent calls had waited (their age) when they were cancelled. A node cannot undo a reservation,
+// so later calls must not reserve further ahead than that. Otherwise the queue would grow longer than any caller waits.
 type cancellations struct {
 	mu    sync.Mutex
-	lines map[string][]cancellation // the oldest comes first
+	lines map[string][]cancellation // by set of buckets, oldest first
 }
 
 type cancellation struct {
@@ -38,7 +38,8 @@ func (c *cancellations) add(ids []rateID, age time.Duration) {
 	c.lines[name] = recent[max(len(recent)-mostCancellations, 0):]
 }
 
-// patience returns the next age at which a wait is likely to be cancelled, or forever. left is the time until its deadline.
+// patience predicts the total waiting time at which a call will be cancelled, or returns forever. The call has waited
+// for age so far, and left is the time until its deadline.
 func (c *cancellations) patience(ids []rateID, age, left time.Duration) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -59,5 +60,6 @@ func (c *cancellations) patience(ids []rateID, age, left time.Duration) time.Dur
 	return next
 }
 
-// outlived returns the age at which a wait is clearly more patient than one that was cancelled at this age.
+// outlived adds a margin to the waiting time of a cancelled call. A call that has waited beyond the result is assumed
+// to have a longer timeout.
 func outlived(age time.Duration) time.Duration { return age + age/10 + 25*time.Millisecond }

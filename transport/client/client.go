@@ -123,8 +123,7 @@ import (
 	"github.com/tokenring/tokenring/transport/internal/waitlist"
 )
 
-// Never is the duration until something that will not happen, such as a full bucket if the limit gives no
-// tokens back.
+// Never is the duration until something that will not happen, such as a full bucket if the limit does not refill.
 const Never time.Duration = -1
 
 // Config says which nodes to call, and how. Only Addrs is required.
@@ -198,17 +197,17 @@ type Client struct {
 
 	life        context.Context // ends with Close
 	end         context.CancelFunc
-	background  sync.WaitGroup // all that ends with life, also the release of each held slot
-	correcting  sync.WaitGroup // grows for as long as a link is open, so Close waits for it last
-	corrections atomic.Int64   // that are running
-	holders     atomic.Int64   // handlers that run with a slot
+	background  sync.WaitGroup // the goroutines that end with life, including those that release held slots
+	correcting  sync.WaitGroup // corrections of late responses; an open link can start more, so Close waits for them last
+	corrections atomic.Int64   // the number of running corrections
+	holders     atomic.Int64   // the number of running handlers that hold a slot of a concurrency limit
 
 	local      Decider // nil if nodes are asked across the network
 	dial       []grpc.DialOption
 	hosts      []*host
 	links      atomic.Pointer[[]*link] // of all hosts
 	publishing sync.Mutex              // held to replace links
-	next       atomic.Uint64           // counts calls, to choose the link whose turn it is
+	next       atomic.Uint64           // counts calls, to choose links round-robin
 	router     router
 	breaker    breaker
 	denials    denials
@@ -276,8 +275,8 @@ type Decider interface {
 	Decide(ctx context.Context, checks []*tokenringv1.CheckRequest) []*tokenringv1.CheckResponse
 }
 
-// NewLocal returns a client that calls a node in the same process. Package embedded makes both. Of the
-// configuration, only OnFailure and Logger count.
+// NewLocal returns a client that calls a node in the same process. Package embedded creates such a node and its client.
+// Only the fields OnFailure and Logger of c are used.
 func NewLocal(node Decider, c Config) *Client {
 	cl := newClient(c)
 	cl.local = node

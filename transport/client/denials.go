@@ -10,13 +10,13 @@ import (
 
 const (
 	denialShards = 32
-	// generation is the number of denials in a shard after which it drops those of the generation before. All shards together keep
-	// about the latest 10,000, and at most twice as many.
+	// generation is the size at which a shard's map recent replaces its map older. All shards together keep about the
+	// latest 10,000 denials, and at most twice as many.
 	generation = 10_000 / denialShards
 )
 
-// denials remembers denials, so that failing open does not free the keys that the nodes have already stopped. It is only asked
-// about checks that no node has decided.
+// denials caches recent denials, so that a denied key stays denied while the client fails open. The cache is consulted
+// only for checks that no node has decided.
 type denials struct {
 	any    atomic.Bool // spares allowed checks the lookup until the first denial
 	shards [denialShards]denialShard
@@ -47,7 +47,7 @@ func (d *denials) shardOf(c *Check, i int) (*denialShard, uint64) {
 	return &d.shards[hash%denialShards], hash
 }
 
-// learn takes the response of a node.
+// learn updates the cached denials from a node's response.
 func (d *denials) learn(c *Check, a *Answer) {
 	if a.Err != nil || a.Allowed && !d.any.Load() {
 		return
@@ -56,7 +56,7 @@ func (d *denials) learn(c *Check, a *Answer) {
 	for i := range parts {
 		d.learnPart(c, i, &parts[i])
 	}
-	if parts == nil && len(c.Limits) <= 1 { // of several limits, an older node does not say which key it means
+	if parts == nil && len(c.Limits) <= 1 { // with several limits, an older node does not say which one it describes
 		d.learnPart(c, 0, a)
 	}
 }
@@ -76,7 +76,7 @@ func (d *denials) learnPart(c *Check, i int, a *Answer) {
 		return
 	}
 	latest := denialOf(a, c.costAt(i))
-	if a.Degraded { // it does not know the retry time
+	if a.Degraded { // a degraded response lacks the real retry time
 		if known, found := s.find(hash); found && known.until > latest.until {
 			return
 		}
@@ -96,7 +96,7 @@ func denialOf(a *Answer, cost int64) denial {
 	switch {
 	case a.Locked || a.Banned:
 		d.minCost = 1
-	case a.Degraded || cost > a.Burst: // which says nothing about smaller costs
+	case a.Degraded || cost > a.Burst: // such a denial says nothing about smaller costs
 		d.minCost = cost
 	}
 	d.minCost = max(d.minCost, 1)
@@ -118,7 +118,7 @@ func (d *denials) slotsReleased(c *Check, a *Answer) {
 	}
 }
 
-// recall returns the denial of a check, until its retry time.
+// recall returns the cached denial for a check, if its retry time has not passed.
 func (d *denials) recall(c *Check) (Answer, bool) {
 	if c.settles() || !d.any.Load() {
 		return Answer{}, false

@@ -99,7 +99,8 @@ type streamWithContext struct {
 
 func (s streamWithContext) Context() context.Context { return s.ctx }
 
-// count refunds what does not count of a call whose handler has returned this error, which may be nil.
+// count refunds the check of a finished call if Counts rejects its status code, or only the quotas if a later
+// interceptor has refused the call. err is the handler's result.
 func (config GRPCConfig) count(admitted *admission, err error) {
 	code := status.Code(err)
 	counts := config.Counts == nil || config.Counts(code)
@@ -107,7 +108,7 @@ func (config GRPCConfig) count(admitted *admission, err error) {
 	admitted.responded(counts, admitted.refused.Load() && !served)
 }
 
-// guardCall is guard for a call. The admission is nil if Choose skips the call.
+// guardCall runs guard for a gRPC call. The admission is nil if Choose skips the call.
 func (c *Client) guardCall(
 	ctx context.Context, config GRPCConfig, method string, set func(metadata.MD) error,
 ) (*admission, error) {

@@ -28,20 +28,20 @@ type refusal struct {
 	retry   time.Duration // after which the client may try again; 0 or Never if that is not known
 }
 
-// guard makes the check of a request, whose client has this address as its key. It sets the headers that a node would set over HTTP.
+// guard checks an incoming request, with the client's address as the default key. It sets the same rate limit headers
+// as a node's HTTP API.
 func (c *Client) guard(ctx context.Context, check Check, address string, set func(name, value string)) (*admission, *refusal) {
 	check.defaultKeys(address)
 	var a Answer
 	err := ctx.Err()
 	if check.Cost < 0 || slices.ContainsFunc(check.Costs, func(cost int64) bool { return cost < 0 }) {
-		// A client that has a say in its cost could refill its own bucket.
+		// A client that can influence its cost could otherwise refill its own bucket.
 		err = &Error{invalidArgument, "cost: is negative: expected a number of tokens, 0 or more"}
 	}
 	if err == nil {
 		c.releases.await(&check, cmp.Or(c.timeout, time.Second)/10)
 		check.MaxWait = reservable(ctx, check.MaxWait)
-		// The answer counts even if the client goes meanwhile: it may have taken a place, which has to be
-		// given back.
+		// Wait for the response even if the client disconnects: the check may have taken a slot, which must be released.
 		a, err = c.Check(context.WithoutCancel(ctx), check)
 	}
 	if err == nil {
@@ -51,7 +51,7 @@ func (c *Client) guard(ctx context.Context, check Check, address string, set fun
 		if err = sleep(ctx, a.Wait); err != nil {
 			c.keep(&check, &a)()
 		} else if a.ResetAfter > 0 {
-			a.ResetAfter = max(a.ResetAfter-a.Wait, 0) // the headers count from the end of the sleep, as those of a node
+			a.ResetAfter = max(a.ResetAfter-a.Wait, 0) // as on a node, the headers count from the end of the sleep
 		}
 	}
 	if refused := c.refusalOf(ctx, &a, err, set); refused != nil {
@@ -61,7 +61,8 @@ func (c *Client) guard(ctx context.Context, check Check, address string, set fun
 	return &admission{client: c, check: &check, answer: &a, release: c.keep(&check, &a)}, nil
 }
 
-// defaultKeys replaces empty keys. They would stand for the address of this service, and so join all clients in one bucket.
+// defaultKeys replaces empty keys with the client's address. A node would use the address of this service, so all
+// clients would share one bucket.
 func (c *Check) defaultKeys(address string) {
 	c.Key = cmp.Or(c.Key, address)
 	if slices.Contains(c.Keys, "") {
@@ -72,8 +73,8 @@ func (c *Check) defaultKeys(address string) {
 	}
 }
 
-// vetGuard panics if the limit of a middleware or an interceptor cannot be the name of one, so at startup. It also warns of a resolver
-// that lets clients choose their address.
+// vetGuard validates the configuration of a middleware or interceptor at startup. It panics on an invalid limit name,
+// and warns if the resolver lets clients spoof their address.
 func (c *Client) vetGuard(limit string, who *identity.Resolver) {
 	if limit != "" && !limits.ValidName(limit) {
 		panic(fmt.Sprintf(`tokenring: Limit: %q is not the name of a limit: expected one such as "api", `+
@@ -84,7 +85,7 @@ func (c *Client) vetGuard(limit string, who *identity.Resolver) {
 	}
 }
 
-// trustsBoth takes addresses at the two ends of their address space.
+// trustsBoth reports whether both addresses are trusted proxies. If they are far apart, probably every address is.
 func trustsBoth(who *identity.Resolver, low, high string) bool {
 	return who.IsProxy(netip.MustParseAddr(low)) && who.IsProxy(netip.MustParseAddr(high))
 }
@@ -112,9 +113,8 @@ func (c *Client) refusalOf(ctx context.Context, a *Answer, err error, set func(n
 	return r
 }
 
-// letPass reports whether a handler runs although the limit of its request could not be checked, as the
-// policy says. By default it does, as behind gateways: clients should not suffer from a wrong setting of the
-// service. The log says what is wrong.
+// letPass applies the failure policy to a request that could not be checked, logs the cause, and reports whether the handler may
+// run. The default is to fail open, as gateways do, so that a misconfigured service does not reject its clients.
 func (c *Client) letPass(ctx context.Context, err error) bool {
 	if ctx.Err() != nil {
 		return false // the client has gone, and does not wait for an answer
@@ -166,10 +166,12 @@ func (a *Answer) headers(set func(name, value string)) {
 	}
 }
 
-// hasNumbers is false in shadow mode too: a client that follows the headers would stop.
+// hasNumbers reports whether headers should describe this limit. They omit a limit in shadow mode, since a client that
+// obeys them would throttle itself.
 func (a *Answer) hasNumbers() bool { return a.Burst >= 0 && !a.Degraded && !a.shadow }
 
-// firstLimit returns the answer itself. If its limit is in shadow mode, it returns the tightest result that is enforced.
+// firstLimit returns the result that the headers list first. That is a itself or, if its limit is in shadow mode, the
+// enforced result with the fewest tokens left.
 func (a *Answer) firstLimit() *Answer {
 	first, results := a, a.Results()
 	for i := 0; a.shadow && i < len(results); i++ {
@@ -180,8 +182,8 @@ func (a *Answer) firstLimit() *Answer {
 	return first
 }
 
-// otherLimits returns the results that the headers list after the first limit. Of a limit with several keys,
-// that is the one with the fewest tokens left.
+// otherLimits returns the results that the headers list after the first limit. A limit with several keys is listed
+// once, with the key that has the fewest tokens left.
 func (a *Answer) otherLimits(first *Answer) (listed []Answer) {
 	for _, r := range a.Results() {
 		if r.Limit == first.Limit || !r.hasNumbers() {
@@ -230,7 +232,7 @@ func (a *Answer) appendName(list []byte) []byte {
 }
 
 func appendParameter(list []byte, name string, n int64) []byte {
-	const largest = 999_999_999_999_999 // integer in a structured field
+	const largest = 999_999_999_999_999 // the largest integer in an HTTP structured field
 	return strconv.AppendInt(append(list, name...), min(n, largest), 10)
 }
 
@@ -256,8 +258,8 @@ func seconds(d time.Duration) int64 {
 
 var trustNobody = identity.New(identity.Config{})
 
-// keyOf returns the IP address of a client as a key. A peer on a Unix socket has no address. It may be a
-// proxy if 127.0.0.1 is one. Otherwise its key is "": all such clients are limited together, by the address of this service.
+// keyOf returns the IP address of a client as a key. A peer on a Unix socket has no address, and is treated as a proxy if
+// 127.0.0.1 is a trusted proxy. Otherwise its key is "", so all such clients share the bucket of this service's address.
 func keyOf(who *identity.Resolver, peer netip.Addr, valuesOf func(header string) []string) string {
 	who = cmp.Or(who, trustNobody)
 	if !peer.IsValid() {

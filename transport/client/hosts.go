@@ -21,7 +21,7 @@ import (
 	"google.golang.org/grpc/resolver/manual"
 )
 
-// How often a name is resolved: while all its nodes are well, and otherwise.
+// How often a DNS name is resolved: while all its nodes are healthy, and otherwise.
 const (
 	resolveEvery       = 30 * time.Second
 	resolveUnwellEvery = time.Second
@@ -35,13 +35,13 @@ type host struct {
 
 	links     atomic.Pointer[[]*link]
 	resolving atomic.Bool
-	resolved  time.Time // belongs to Client.watch
+	resolved  time.Time // only Client.watch uses it
 }
 
 func newHost(addr string, first *link) *host {
 	h := new(host)
 	h.links.Store(&[]*link{first})
-	name, portText, _ := net.SplitHostPort(strings.TrimPrefix(addr, "dns:///")) // the port is then no number
+	name, portText, _ := net.SplitHostPort(strings.TrimPrefix(addr, "dns:///")) // after an error, ParseUint fails too
 	port, err := strconv.ParseUint(portText, 10, 16)
 	if _, notIP := netip.ParseAddr(name); err == nil && notIP != nil {
 		h.name, h.port = name, uint16(port)
@@ -122,12 +122,12 @@ func (c *Client) setAddresses(h *host, ips []netip.Addr) {
 	}
 }
 
-// isOneMachine reports whether there is at most one address of each family, as of localhost.
+// isOneMachine reports whether there is at most one IPv4 and one IPv6 address, as for localhost.
 func isOneMachine(ips []netip.Addr) bool {
 	return len(ips) < 2 || len(ips) == 2 && ips[0].Is4() != ips[1].Is4()
 }
 
-// linkAt returns a link to one address of a host. Its certificate still has to be for the name.
+// linkAt returns a link to one IP address of a host. TLS still verifies the certificate against the host name.
 func (c *Client) linkAt(h *host, ip netip.Addr) (*link, error) {
 	fixed := manual.NewBuilderWithScheme("tokenring")
 	fixed.InitialState(resolver.State{Addresses: []resolver.Address{{Addr: netip.AddrPortFrom(ip, h.port).String()}}})
@@ -140,10 +140,10 @@ func (c *Client) linkAt(h *host, ip netip.Addr) (*link, error) {
 	return l, nil
 }
 
-// retire closes a link that gets no new calls, after those that it has.
+// retire closes a link that gets no new calls, after giving the calls in flight one timeout to finish.
 func (c *Client) retire(l *link) {
 	_ = sleep(c.life, c.timeout)
-	_ = l.Close(context.Background()) // neither can fail
+	_ = l.Close(context.Background()) // neither Close can fail
 	_ = l.conn.Close()
 }
 

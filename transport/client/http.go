@@ -74,8 +74,9 @@ func (c *Client) Middleware(config HTTPConfig) func(http.Handler) http.Handler {
 	}
 }
 
-// refusalType is the Content-Type of a refusal. The address of its bytes marks the response, also if middleware copies the headers.
-// A mark in the context would be shared with subrequests, and needs a copy of the request, whose route and form outer middleware cannot see.
+// refusalType is the Content-Type of a refusal. isRefusal recognizes a refusal by the address of this string's bytes,
+// even if middleware has copied the headers. A context value would not work: subrequests would inherit it, and it needs
+// a copy of the request, which hides the route and the parsed form from outer middleware.
 var refusalType = strings.Clone("application/json")
 
 func isRefusal(h http.Header) bool {
@@ -93,7 +94,7 @@ func setHeader(h http.Header, name, value string) {
 // serveCounting runs a handler, and calls responded with its status.
 func serveCounting(next http.Handler, w http.ResponseWriter, r *http.Request, responded func(status int)) {
 	watched := &statusWriter{w, responded}
-	defer watched.note(http.StatusInternalServerError) // only after a panic is it still due
+	defer watched.note(http.StatusInternalServerError) // has an effect only if the handler panics
 	next.ServeHTTP(watched, r)
 	if r.Context().Err() != nil {
 		watched.responded = nil // a handler that returns silently when its client leaves has not responded with 200

@@ -30,8 +30,8 @@ func (l *link) setClock(ms int64) {
 	l.clockOffset.Store(int64(time.Duration(ms)*time.Millisecond - time.Since(l.born)))
 }
 
-// deadlineIn returns the last millisecond on that clock that ends within d. The node accepts a take throughout that
-// millisecond, so rounding up would let it count one whose caller has just given up.
+// deadlineIn returns the last millisecond on the node's stream clock that ends within d. The node accepts a take
+// throughout that millisecond, so rounding up would let it count one whose caller has just given up.
 func (l *link) deadlineIn(d time.Duration) int64 {
 	at := time.Since(l.born) + time.Duration(l.clockOffset.Load()) + d
 	return max(at.Milliseconds()-1, 1)
@@ -46,13 +46,14 @@ type abandoned struct {
 	link *link
 	id   uint64
 	at   int  // position of its check in the call
-	take bool // it is not a stand-in, a peek, a charge or a refund
+	take bool // the request takes tokens: it is not a dry run, peek, charge or refund
 }
 
-// maxLate bounds the late checks of one stream. More can only pile up during a stall, whose takes the node drops.
+// maxLate bounds the late checks that are tracked per stream. More can pile up only while the node stalls, and it then
+// drops them as expired.
 const maxLate = 10_000
 
-// lateChecks brings the outcome of an abandoned request together with its response. Either may come first.
+// lateChecks pairs the result that the caller of an abandoned request got with the node's late response. Either may come first.
 type lateChecks struct {
 	mu   sync.Mutex // guards byID
 	byID map[uint64]lateCheck
@@ -60,11 +61,12 @@ type lateChecks struct {
 
 type lateCheck struct {
 	take     *Check // nil if there is nothing to undo
-	served   bool   // its caller was allowed in doubt
+	served   bool   // the caller was allowed without the node's response
 	response *tokenringv1.CheckResponse
 }
 
-// match returns both halves if the other one is there already. Otherwise it keeps this one.
+// match combines the caller's result and the late response of a request. If only one half has arrived, it stores that
+// half and returns false.
 func (l *lateChecks) match(id uint64, half lateCheck) (whole lateCheck, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -77,7 +79,7 @@ func (l *lateChecks) match(id uint64, half lateCheck) (whole lateCheck, ok bool)
 	return lateCheck{cmp.Or(half.take, other.take), half.served || other.served, cmp.Or(half.response, other.response)}, true
 }
 
-// keep needs the lock.
+// keep stores half unless the map is full. The caller holds l.mu.
 func (l *lateChecks) keep(id uint64, half lateCheck) {
 	if l.byID == nil {
 		l.byID = map[uint64]lateCheck{}
@@ -116,7 +118,7 @@ func (c *Client) expectLate(a abandoned, check *Check, served bool) {
 	}
 }
 
-// receiveLate takes a response for which no caller waits. It does not block.
+// receiveLate handles a response for which no caller waits. It does not block.
 func (c *Client) receiveLate(from *link, r *tokenringv1.CheckResponse) {
 	if lease := r.Lease; lease != "" {
 		c.startCorrection(func() {
@@ -141,7 +143,7 @@ func (c *Client) correct(l lateCheck) {
 	case l.served && isExpired(l.response):
 		l.take.Charge, l.take.MaxWait = true, 0
 		c.startCorrection(func() { c.settle(*l.take) })
-	case !l.served && a.Allowed && a.Wait == 0: // others already wait behind a reservation
+	case !l.served && a.Allowed && a.Wait == 0: // a reservation is not refunded, since others are queued behind it
 		c.startCorrection(func() { c.refund(l.take, &a) })
 	}
 }

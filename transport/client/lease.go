@@ -52,7 +52,7 @@ func (c *Client) Renew(ctx context.Context, lease string) error {
 	return c.endLease(ctx, lease, leaser.Renew)
 }
 
-// endLease asks one node after another, until one answers.
+// endLease sends a release or renewal to one node after another, until one responds.
 func (c *Client) endLease(
 	ctx context.Context, lease string, end func(leaser, context.Context, *tokenringv1.LeaseRequest) (*tokenringv1.LeaseResponse, error),
 ) error {
@@ -114,7 +114,7 @@ func (c *Client) keep(check *Check, a *Answer) (release func()) {
 	c.holders.Add(1)
 	c.background.Go(func() {
 		defer c.releases.end(&taken, released)
-		if every := answer.hold() / 3; every > 0 { // one renewal may fail
+		if every := answer.hold() / 3; every > 0 { // so that the lease survives one failed renewal
 			c.renew(held, answer.Lease, every)
 		}
 		<-held.Done()
@@ -128,7 +128,8 @@ func (c *Client) keep(check *Check, a *Answer) (release func()) {
 	}
 }
 
-// closeWait bounds the wait of a Close without a deadline. A handler may never end, and a container is killed 10 s after its signal.
+// closeWait bounds how long a Close without a deadline waits for handlers. A handler may never end, and a container is
+// typically killed 10 s after SIGTERM.
 const closeWait = 5 * time.Second
 
 // awaitHolders lets the handlers that hold slots finish. It leaves some time of ctx for the rest of Close.
@@ -169,8 +170,8 @@ func (c *Client) deferRelease(lease, loss string) deferred {
 	}}
 }
 
-// hold returns the time after which the first slot of the answer's lease expires. Of several limits, the answer itself
-// may be about a quota, whose FillTime is its period.
+// hold returns the time after which the first slot of the answer's lease expires. With several limits, a.FillTime may
+// be the period of a quota, so the result of each limit is examined.
 func (a *Answer) hold() (shortest time.Duration) {
 	for _, r := range a.Results() {
 		if r.kind == tokenringv1.Kind_CONCURRENT && r.FillTime > 0 && (shortest == 0 || r.FillTime < shortest) {

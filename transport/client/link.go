@@ -26,10 +26,10 @@ const (
 	maxMessage = 1 << 20
 	// maxCheck has room for 16 limits with the longest names and keys.
 	maxCheck = 20 << 10
-	window   = 1 << 20 // bytes of answers that may be on their way
+	window   = 1 << 20 // HTTP/2 flow-control window for responses, in bytes
 
-	// The connection to a node that sends nothing is closed after keepAlive and keepWaiting. So if a link is
-	// still up when forgetAfter has passed since its last trouble, the node is alive and is asked again.
+	// Keepalive closes a silent connection after keepAlive + keepWaiting. So if a link is still up forgetAfter after its
+	// last failure, the node is alive and gets calls again.
 	keepAlive   = 10 * time.Second
 	keepWaiting = 2 * time.Second
 	forgetAfter = 15 * time.Second
@@ -48,24 +48,24 @@ type link struct {
 	*mux.Mux[*tokenringv1.CheckRequest, *tokenringv1.CheckResponse]
 	client  *Client
 	addr    string
-	ip      netip.Addr // if it is one of several addresses of a name
+	ip      netip.Addr // set if the host name has several addresses
 	conn    *grpc.ClientConn
 	slow    atomic.Bool // its last call or probe has taken a quarter of the timeout or more
 	probing atomic.Bool
-	retired atomic.Bool // its name no longer has this address
+	retired atomic.Bool // the host name no longer resolves to this address
 
-	clockOffset atomic.Int64 // nanoseconds from the time since born to the node's clock; see late.go
+	clockOffset atomic.Int64 // the node's stream clock minus the time since born, in nanoseconds; see late.go
 	late        lateChecks
 
 	node   atomic.Pointer[string] // id of the node at the end of the stream; nil if that is not known
-	direct pace                   // of answers to checks for which this node decides
+	direct pace                   // latency of the checks that were routed to this node as the key's owner
 
 	born  time.Time
 	heard atomic.Int64            // when the node last sent something, in nanoseconds since born
-	last  atomic.Pointer[trouble] // nil if there was none
+	last  atomic.Pointer[trouble] // the latest failure, or nil
 }
 
-// trouble is why a node has not answered. It counts until the node sends something again.
+// trouble records why a node has not responded. It is obsolete once the node sends something again.
 type trouble struct {
 	since time.Duration // when it began, counted from when the link was made
 	err   error
@@ -130,8 +130,8 @@ func (c *Client) learned(check *Check, a *Answer, from *link) {
 	}
 }
 
-// ask asks the node for the missing answers of a group, and returns the reason if some are still open. Those that the node is too
-// old for stay open, with an error as their answer.
+// ask sends the unanswered checks of a group to the node, and returns an error if some remain in g.open. A check that
+// the node's release does not support remains there, with an error as its answer.
 func (l *link) ask(ctx context.Context, within time.Duration, checks []Check, answers []Answer, g *group) error {
 	begin := time.Since(l.born)
 	retracts := l.client.onFailure != Allow
@@ -140,7 +140,7 @@ func (l *link) ask(ctx context.Context, within time.Duration, checks []Check, an
 		questions[i] = checks[at].request()
 		questions[i].Id = unsent
 		if retracts && checks[at].takes() {
-			questions[i].DeadlineMs = 1 // until it is sent
+			questions[i].DeadlineMs = 1 // placeholder: the mux sets the real deadline when it sends the request
 		}
 	}
 	responses, answered := make([]*tokenringv1.CheckResponse, len(g.open)), make([]bool, len(g.open))
@@ -160,7 +160,7 @@ func (l *link) ask(ctx context.Context, within time.Duration, checks []Check, an
 		case answered[i]:
 			answers[at], decided = checks[at].answer(responses[i])
 		case unanswered(err):
-			answers[at] = Answer{} // the error of an older node would claim that nothing was taken
+			answers[at] = Answer{} // clears an older node's error, which claims that nothing was taken
 			if retracts && errors.Is(err, mux.ErrLate) && questions[i].Id != unsent {
 				g.abandoned = append(g.abandoned, abandoned{l, questions[i].Id, at, checks[at].takes()})
 			}
@@ -181,7 +181,7 @@ func (l *link) ask(ctx context.Context, within time.Duration, checks []Check, an
 // mayAnswer reports whether the node is connected or has not failed yet, and is not known to be slow.
 func (l *link) mayAnswer() bool { return !l.slow.Load() && (l.Up() || l.trouble() == nil) }
 
-// learnSpeed takes the duration of a call or a probe.
+// learnSpeed updates l.slow from the duration of a call or probe.
 func (l *link) learnSpeed(took time.Duration) {
 	if slow := took >= l.client.timeout/4; slow != l.slow.Load() {
 		l.slow.Store(slow)
@@ -262,7 +262,7 @@ func (s *stream) Recv() ([]*tokenringv1.CheckResponse, error) {
 	s.link.setClock(r.GetClockMs()) // 0 is a valid time; an older node, which sends no clock, also ignores deadlines
 	if !s.met {
 		s.met = true
-		if header, err := s.Header(); err == nil { // it has come with the first answers
+		if header, err := s.Header(); err == nil { // does not block: the header precedes the first response
 			s.link.meet(header)
 		}
 	}

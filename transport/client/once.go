@@ -11,16 +11,15 @@ import (
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
 )
 
-// A node may have applied a check although its answer was lost. A quota would keep the error of a second attempt until
-// its period ends, so the client sends a dry run in place of that attempt, and reads it as a peek. Nodes likewise
-// peek when an owner changes. The take is repeated only if the peek shows that no quota is involved, since the client may
-// not have seen the limit before.
-// A window counts as a quota here, since it would keep the second hit for its whole length. So does a limit with a lockout,
-// which the second attempt could begin.
+// A node may have applied a check although its response was lost, so a retry could count twice. A rate soon refills,
+// but a quota would keep the double count until its period ends. The client therefore first sends a dry run, and reads
+// the response as a peek. Nodes do the same when an owner changes. The client may not have seen the limit before, so it
+// retries only once the peek shows that no quota is involved. Two other limits are treated as quotas here: a window,
+// which would keep the second hit for its whole length, and a limit with a lockout, which the retry could trigger.
 
-// quotas has the limits that answers have shown to count as quotas.
+// quotas records the limits that are unsafe to retry, as learned from responses: quotas, windows and limits with a lockout.
 type quotas struct {
-	shadowed atomic.Pointer[map[string]bool] // by limitsOf: whether the last denial was one of shadow mode
+	shadowed atomic.Pointer[map[string]bool] // keyed by limitsOf; true if the last denial was in shadow mode
 	mu       sync.Mutex                      // held to replace the map
 }
 
@@ -39,7 +38,7 @@ func (q *quotas) find(c *Check) (found, shadowed bool) {
 	return found, shadowed
 }
 
-// keepsRepeats reports whether refill would not make up for a second attempt.
+// keepsRepeats reports whether counting a check twice would have a lasting effect on this limit.
 func keepsRepeats(a Answer) bool { return a.hasLockout || isQuotaOrWindow(a) }
 
 func isQuotaOrWindow(a Answer) bool {
@@ -66,8 +65,8 @@ func (q *quotas) learn(c *Check, a *Answer) {
 	q.shadowed.Store(&next)
 }
 
-// addDoubtful adds the places of those unanswered checks that may have taken tokens. A check that has an error
-// was not applied: the node is too old for it.
+// addDoubtful adds the indexes of the unanswered checks that may have taken tokens. A check that has an error was not
+// applied: the node is too old for it.
 func addDoubtful(doubtful []int, checks []Check, answers []Answer, open []int) []int {
 	for _, at := range open {
 		if checks[at].sign() > 0 && answers[at].Err == nil && !slices.Contains(doubtful, at) {
@@ -77,7 +76,8 @@ func addDoubtful(doubtful []int, checks []Check, answers []Answer, open []int) [
 	return doubtful
 }
 
-// splitRepeatable returns which of the doubtful checks may be sent again, now that their peeks are answered, and the rest.
+// splitRepeatable divides the checks whose response was lost into those that are safe to retry and the rest. Call it
+// after their peeks are answered.
 func (c *Client) splitRepeatable(checks []Check, answers []Answer, doubtful []int) (again, rest []int) {
 	for _, at := range doubtful {
 		if quota, _ := c.quotas.find(&checks[at]); quota || checks[at].Charge || answers[at].Err != nil {
@@ -90,8 +90,8 @@ func (c *Client) splitRepeatable(checks []Check, answers []Answer, doubtful []in
 	return again, rest
 }
 
-// withPeeks returns the checks with stand-ins at the given places. Their responses are read as those of peeks, which is what an
-// older node takes them for.
+// withPeeks returns the checks, with those at the given indexes marked to be sent as dry runs. Their responses are read
+// as peeks, because a node of an older release treats a dry run as a peek.
 func withPeeks(checks []Check, places []int) []Check {
 	if len(places) > 0 {
 		checks = slices.Clone(checks)
@@ -102,8 +102,8 @@ func withPeeks(checks []Check, places []int) []Check {
 	return checks
 }
 
-// standIn returns the dry run that is sent for a check in doubt. If the key's owner is late, a peek would learn nothing, whereas a
-// dry run gets the verdict of the replica.
+// standIn returns the dry run that replaces a check whose response was lost. If the key's owner is late, a peek would
+// learn nothing, whereas a dry run gets the verdict of the replica.
 func (c *Check) standIn() *Check {
 	dryRun := *c
 	dryRun.Look, dryRun.standsIn = false, false
@@ -116,9 +116,9 @@ type bucketID struct{ limit, key string }
 
 // answerFromPeeks turns the answers to peeks into answers to the checks that the peeks have replaced.
 func (c *Client) answerFromPeeks(checks []Check, answers []Answer, places []int) {
-	spent := map[bucketID]int64{} // by earlier checks of this call
+	spent := map[bucketID]int64{} // tokens used by earlier checks of this call
 	for _, at := range places {
-		if a := &answers[at]; a.Err == nil && (a.Burst >= 0 || a.hasBucket()) { // not invalid, and not unlimited without a count
+		if a := &answers[at]; a.Err == nil && (a.Burst >= 0 || a.hasBucket()) { // skips invalid checks, and unlimited keys without a bucket
 			*a = c.answerFromPeek(&checks[at], a, spent)
 		}
 	}
@@ -140,7 +140,7 @@ func (c *Client) answerFromPeek(check *Check, peek *Answer, spent map[bucketID]i
 		case p.Degraded:
 			allowed = p.Allowed && c.onFailure != Deny
 		case c.onFailure == Deny && !check.Charge:
-			allowed = false // all calls that were in flight find the same tokens, and none of them takes any
+			allowed = false // concurrent peeks all see the same tokens, so allowing them could exceed the limit
 		}
 		results[i] = inDoubt(&p, allowed, shadowed)
 		if !allowed && denied < 0 {

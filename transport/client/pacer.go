@@ -10,8 +10,8 @@ import (
 // mostPaced bounds the buckets that a pacer remembers.
 const mostPaced = 4096
 
-// A pacer delays waiters while a failure policy allows everything. A worker's loop relies on Wait to block, and would
-// otherwise run at full speed for as long as the failure lasts.
+// A pacer rate-limits calls of Wait locally while the client or a node fails open. A worker's loop relies on Wait to
+// block, and would otherwise run at full speed for as long as the failure lasts.
 type pacer struct {
 	mu      sync.Mutex
 	buckets map[rateID]*lastSeen
@@ -20,7 +20,7 @@ type pacer struct {
 // lastSeen is what the answers have shown of a bucket.
 type lastSeen struct {
 	burst      int64         // 0 if the rate is not known; -1 if nothing is denied
-	fill       time.Duration // of an empty bucket, or Never
+	fill       time.Duration // time to refill an empty bucket, or Never
 	full       time.Time     // when the bucket is full again
 	site       string        // the limit's colocate_with, or else its name
 	neverLocks bool
@@ -60,8 +60,8 @@ func (p *pacer) isPossible(c *Check) bool {
 	return true
 }
 
-// reserve sets the wait for a check that a failure policy has allowed with this answer: until its last limit has the
-// tokens. If that is longer than left, it reserves nothing, and denies the answer.
+// reserve paces a check that a failure policy has allowed: it sets a.Wait to the time until every limit has the tokens.
+// If that is longer than left, it reserves nothing and turns a into a denial.
 func (p *pacer) reserve(c *Check, a *Answer, known *pauses, left time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -97,7 +97,7 @@ func (p *pacer) reserve(c *Check, a *Answer, known *pauses, left time.Duration) 
 			}
 		}
 	}
-	// Each bucket is charged as of the common start. Otherwise it would refill during the wait, and allow a second burst.
+	// Each bucket is charged as of the end of the wait. Otherwise it would refill during the wait, and allow a second burst.
 	for _, charged := range charges {
 		charged.bucket.full = later(charged.bucket.full, now.Add(wait)).Add(charged.worth)
 	}
@@ -109,7 +109,7 @@ func (a *Answer) deny(limit string, burst int64, retry time.Duration) {
 	a.Limit, a.Burst, a.RetryAfter = limit, burst, retry
 }
 
-// timesOf returns in which time the whole bucket refills, and in which a cost does.
+// timesOf returns how long it takes to refill the whole bucket, and to refill cost tokens.
 func (b *lastSeen) timesOf(cost int64) (fill, worth time.Duration) {
 	if b.burst <= 0 || b.fill <= 0 {
 		return time.Second, time.Second // one call per second
@@ -117,7 +117,7 @@ func (b *lastSeen) timesOf(cost int64) (fill, worth time.Duration) {
 	return b.fill, time.Duration(float64(b.fill) / float64(b.burst) * float64(cost))
 }
 
-// resumeAt leaves the bucket at most one token at the end of a pause, as an owner does.
+// resumeAt drains the bucket so that it has at most one token when a pause ends, as the key's owner does.
 func (b *lastSeen) resumeAt(pauseEnd time.Time) {
 	fill, token := b.timesOf(1)
 	b.full = later(b.full, pauseEnd.Add(fill-token))

@@ -35,7 +35,8 @@ type heldPause struct {
 	end   time.Time
 }
 
-// holdPauses holds the pauses of a call that have not reached their owners, and answers those that have reached no node.
+// holdPauses makes this client enforce the pause requests of a call that have not reached the key's owner. It also
+// fills in the answers of those that have reached no node.
 func (c *Client) holdPauses(checks []Check, answers []Answer, o outcome, begin time.Time) {
 	for at := range checks {
 		check, a := &checks[at], &answers[at]
@@ -57,8 +58,8 @@ func (c *Client) holdPauses(checks []Check, answers []Answer, o outcome, begin t
 	}
 }
 
-// repeatHeldPauses sends what is left of the pauses that hold up some checks. Those that an owner confirms, or a node refuses,
-// are no longer held.
+// repeatHeldPauses resends the unconfirmed pauses that block any of the checks, with their remaining duration. The
+// client stops holding a pause once the owner confirms it or a node rejects it.
 func (c *Client) repeatHeldPauses(ctx context.Context, checks []Check) {
 	var held []*heldPause
 	var repeats []Check
@@ -84,11 +85,11 @@ func (c *Client) repeatHeldPauses(ctx context.Context, checks []Check) {
 	}
 }
 
-// Nodes do not tell clients when a pause begins or ends, so waiters check.
+// Nodes do not notify clients when a pause begins or ends, so waiting calls poll.
 const (
 	longestBlindSleep  = 250 * time.Millisecond // a reservation with a longer wait peeks before its start
-	peekLead           = 100 * time.Millisecond // how long before the start it peeks, and how long after it the response may come
-	longestPausedSleep = 5 * time.Second        // between the checks of a waiter that a pause denies
+	peekLead           = 100 * time.Millisecond // how early that peek is sent, and how long it may delay the start
+	longestPausedSleep = 5 * time.Second        // longest polling interval of a call that waits for a pause to end
 )
 
 // lookForPause peeks at the buckets of a check in the background, and closes the channel when c.pauses has learned the result.
@@ -109,11 +110,12 @@ func (c *Client) lookForPause(check Check) <-chan struct{} {
 // mostPauses bounds the pauses that a client remembers.
 const mostPauses = 4096
 
-// pauses remembers the pauses that responses have shown. A reservation that starts inside one is not used, and failing open
-// does not end one. An entry outlasts its pause, since the pacer needs the end, until a response shows the key without one.
+// pauses remembers the pauses that responses have shown. A reservation that starts during a pause is not used, and a
+// paused key stays paused while the client fails open. The pacer needs the end time of a past pause, so an entry stays
+// until a response shows that the key is not paused.
 type pauses struct {
 	any   atomic.Bool  // whether known or held has entries; spares most checks the lock
-	holds atomic.Bool  // likewise for held alone
+	holds atomic.Bool  // whether held has entries
 	mu    sync.RWMutex // guards known and held
 	known map[bucketID]knownPause
 	held  map[bucketID]*heldPause
@@ -124,11 +126,11 @@ type knownPause struct {
 	learned time.Time
 }
 
-// learn takes the responses to a call that began at the time sent.
+// learn records the pauses in the responses to a call that began at the time sent.
 func (p *pauses) learn(checks []Check, answers []Answer, sent time.Time) {
 	for at := range answers {
 		a := &answers[at]
-		isUnsure := a.Degraded && checks[at].beforeStart // only the owner's word costs a waiter its reservation
+		isUnsure := a.Degraded && checks[at].beforeStart // only a pause that the owner confirms cancels a reservation
 		if a.Node == "" || isUnsure || a.PausedFor <= 0 && !p.any.Load() {
 			continue
 		}
@@ -161,7 +163,7 @@ func (p *pauses) release(h *heldPause) {
 	p.updateFlags()
 }
 
-// updateFlags needs p.mu.
+// updateFlags recomputes p.holds and p.any. The caller holds p.mu.
 func (p *pauses) updateFlags() {
 	p.holds.Store(len(p.held) > 0)
 	p.any.Store(len(p.known) > 0 || len(p.held) > 0)
@@ -236,7 +238,7 @@ func (p *pauses) endOf(id bucketID) time.Time {
 	return p.known[id].end
 }
 
-// latest returns the last endOf among the limits from which a check takes tokens, and the position of that limit.
+// latest returns the index and the end of the pause that ends last, among the limits from which a check takes tokens.
 func (p *pauses) latest(c *Check) (at int, end time.Time) {
 	for i := range c.size() {
 		if own := p.endOf(c.bucketAt(i)); own.After(end) && c.costAt(i) > 0 {
@@ -246,7 +248,7 @@ func (p *pauses) latest(c *Check) (at int, end time.Time) {
 	return at, end
 }
 
-// notBefore returns the earliest start time of a line that is not inside a pause.
+// notBefore is earliestStart for the limits and the key of a queue in the waitlist.
 func (p *pauses) notBefore(line waitlist.Line) time.Time {
 	return p.earliestStart(&Check{Limits: strings.Split(line.Limit, ","), Key: line.Key})
 }

@@ -40,7 +40,7 @@ func (c *Client) Settle(ctx context.Context, check Check, a *Answer, limit strin
 		return part, nil
 	}
 	settlement := Check{Limit: limit, Key: check.keyAt(at), Cost: due}
-	if check.AnchorDay != 0 && check.size() > 1 { // a billing day needs a limit that has billing days, so the others get a peek
+	if check.AnchorDay != 0 && check.size() > 1 { // AnchorDay may be valid only for another of the limits, so send all, the others with cost 0
 		settlement = Check{Limits: check.Limits, Key: check.Key, Keys: check.Keys, Costs: make([]int64, check.size())}
 		settlement.Costs[at] = due
 	}
@@ -48,7 +48,7 @@ func (c *Client) Settle(ctx context.Context, check Check, a *Answer, limit strin
 	if due < 0 {
 		settlement.Period = part.Period
 	}
-	settlement.Charge = settlement.Period == "" // nobody waits for a quota
+	settlement.Charge = settlement.Period == "" // a quota has no reservations, so a plain refund suffices
 	return c.Check(ctx, settlement)
 }
 
@@ -59,7 +59,7 @@ func (c *Client) refund(check *Check, a *Answer) {
 	}
 }
 
-// refundsOf returns the checks that undo one: a single one, unless its quotas have different periods.
+// refundsOf returns the refunds that undo a check. There are several only if its quotas have different periods.
 func refundsOf(check *Check, a *Answer) (refunds []Check) {
 	if !a.Allowed || check.sign() <= 0 {
 		return nil
@@ -81,7 +81,7 @@ func refundsOf(check *Check, a *Answer) (refunds []Check) {
 		refunds[at].Period = cmp.Or(refunds[at].Period, part.Period)
 	}
 	for i := range refunds {
-		if r := &refunds[i]; slices.Min(r.Costs) == slices.Max(r.Costs) { // a single limit and older nodes have no Costs
+		if r := &refunds[i]; slices.Min(r.Costs) == slices.Max(r.Costs) { // prefer Cost: single limits and older nodes do not support Costs
 			r.Cost, r.Costs = r.Costs[0], nil
 		}
 	}
@@ -94,5 +94,5 @@ func (a *Answer) tookTokens() bool {
 	if a.Lease != "" || a.Degraded && a.Period == "" {
 		return false
 	}
-	return !a.ShadowDenied || a.Used > a.Burst // in shadow mode, only a quota that counts beyond its limit takes them
+	return !a.ShadowDenied || a.Used > a.Burst // after a shadow denial, only a quota that counts beyond its limit has taken tokens
 }

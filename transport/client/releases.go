@@ -6,19 +6,19 @@ import (
 	"time"
 )
 
-// releases has the releases that are under way, by the first bucket of their check. A response does not wait for its release, and
-// the next request of its client would overtake that.
+// releases tracks the slot releases in flight, by the first bucket of their check. A slot is released in the
+// background, so the client's next request could otherwise find it still taken.
 type releases struct {
 	mu       sync.Mutex // guards byBucket
 	byBucket map[bucketID]chan struct{}
-	count    atomic.Int64 // of byBucket, so that other checks need no lock
+	count    atomic.Int64 // len(byBucket), readable without the lock
 }
 
 func (r *releases) begin(c *Check, released chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	select {
-	case <-released: // by Close
+	case <-released: // Close has already released the slot
 		return
 	default:
 	}
@@ -39,7 +39,7 @@ func (r *releases) end(c *Check, released chan struct{}) {
 	}
 }
 
-// await waits for the release of the same check, for at most some time.
+// await waits up to atMost for a release in flight on the check's first bucket.
 func (r *releases) await(c *Check, atMost time.Duration) {
 	if r.count.Load() == 0 {
 		return

@@ -52,7 +52,7 @@ func (t *roundTripper) RoundTrip(r *http.Request) (*http.Response, error) {
 	defer t.client.keep(&check, &a)() // an older node does not refuse a concurrency limit
 	if err != nil {
 		if r.Body != nil {
-			_ = r.Body.Close() // the error of the wait says more
+			_ = r.Body.Close() // the error of the wait is more useful
 		}
 		return nil, err
 	}

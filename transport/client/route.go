@@ -14,22 +14,21 @@ import (
 	"github.com/tokenring/tokenring/ring"
 )
 
-// A node that does not decide for a key has to ask the one that does, which costs as much again as the check
-// itself. So the client asks the node that decides, as far as it knows that. It learns it from answers, which
-// name the node that decided, and from streams, which name the node at their other end. It opens no connection
-// that it was not told to open. If all connections go through one load balancer, or the node that decides has
-// none, the nodes take turns, as they do for keys that the client has not seen yet.
+// A node that does not own a key forwards the check to the owner, which doubles its cost. So the client calls the owner
+// directly if it can. Responses name the owner, and the header of a stream names the node at its other end. The client
+// connects only to the configured addresses. It falls back to round-robin for keys that it has not seen, and for owners
+// to which it has no connection, as behind a load balancer.
 //
-// All checks for a busy key go to one node in this way, and it has to read all of them. If its answers come much
-// later than those of nodes in turn, they take turns again.
+// Direct routing sends all checks of a hot key to one node. If that node responds much more slowly than round-robin
+// calls do, the client returns to round-robin.
 
 // routes is what the client knows about owners. It never changes, so all checks of a call use the same one.
 type routes struct {
-	owners      [ring.Partitions]*link // nil if the client does not know the way
+	owners      [ring.Partitions]*link // nil if the owner is unknown or has no link
 	colocations map[string]string      // the colocate_with of each limit whose last response had one
 }
 
-// mostColocations bounds routes.colocations, from which no response removes a limit that was deleted.
+// mostColocations bounds routes.colocations, which would otherwise keep the entries of deleted limits for ever.
 const mostColocations = 4096
 
 // placementOf returns the name that, together with a key, gives the partition of a limit's bucket.
@@ -50,23 +49,22 @@ func (r *routes) hasOneOwner(c *Check) bool {
 	return true
 }
 
-// A router knows which way to send a check. Nodes may divide keys into partitions in another way than this
-// program. The routes are then often wrong, and the checks are decided all the same.
+// A router chooses the node for a check. If the nodes partition keys differently from this client, routes are often
+// wrong, but the checks are still forwarded and decided.
 type router struct {
 	latest atomic.Pointer[routes]
 	mu     sync.Mutex    // held to replace latest
-	calls  atomic.Uint64 // that could have taken a route
-	turns  pace          // of nodes that were asked in turn
+	calls  atomic.Uint64 // counts the calls whose owner was known
+	turns  pace          // latency of round-robin calls
 }
 
-// explores is how many calls go the better way before one goes the other way, to see whether that is still
-// slower.
+// explores is how often, in calls, the client tries the slower of direct and round-robin routing, to measure it again.
 const explores = 64
 
-// A pace is the time that answers take, in nanoseconds. The newest ones count most.
+// A pace is an exponentially weighted moving average of latency, in nanoseconds.
 type pace struct{ atomic.Int64 }
 
-// learn adds one answer. Of two that come at the same moment one may be lost, which does no harm.
+// learn adds a sample. One of two concurrent samples may be lost, which does no harm.
 func (p *pace) learn(took time.Duration) {
 	old := p.Load()
 	if old == 0 {
@@ -75,16 +73,16 @@ func (p *pace) learn(took time.Duration) {
 	p.Store(old + (int64(took)-old)/32)
 }
 
-// routeOf returns the way to the node that decides for a check. Of several limits the first one counts.
+// routeOf returns the link to the owner of the check's first bucket, or nil if that is unknown.
 func (r *routes) routeOf(c *Check) *link {
 	key := c.keyAt(0)
-	if r == nil || key == "" { // the nodes know the address of this service, and it does not
+	if r == nil || key == "" { // an empty key means this service's address, which only the nodes know
 		return nil
 	}
 	return r.owners[ring.Partition(r.placementOf(c.limitAt(0)), key)]
 }
 
-// linkOf returns the link of a route if it is the better way, and nil if nodes should take turns.
+// linkOf returns l, the link to an owner, if the call should go there directly, or nil for round-robin.
 func (c *Client) linkOf(l *link) *link {
 	if l == nil || l.retired.Load() || l.slow.Load() || !l.well() {
 		return nil
@@ -96,7 +94,7 @@ func (c *Client) linkOf(l *link) *link {
 	return l
 }
 
-// learn notes which node has decided. Answers without a bucket name the node that was asked.
+// learn records the owner that a response names. A response without a bucket names the node that was called, so it sets no route.
 func (c *Client) learn(a *Answer, asked *link) {
 	links := c.allLinks()
 	if len(links) == 1 || a.Err != nil {
@@ -175,17 +173,17 @@ func (l *link) meet(header metadata.MD) {
 	}
 }
 
-// A group has those checks of a call that go the same way: their places in the call.
+// A group has the indexes of those checks of a call that go to the same node.
 type group struct {
-	first *link // that is asked first; with nil the nodes take turns
-	open  []int // they have no answer yet
+	first *link // the node to try first, or nil for round-robin
+	open  []int // checks without an answer so far
 
-	lost      []int // a node may have applied them
+	lost      []int // checks whose response was lost, so a node may have applied them
 	abandoned []abandoned
 }
 
-// isDivided reports whether the checks of a call may go different ways. If one has buckets in several partitions, the
-// checks of these buckets could then not stay in their order.
+// isDivided reports whether the checks of a call may be split among their owners. They may not if a check spans several
+// partitions, since checks of the same bucket could then be reordered.
 func (c *Client) isDivided(now *routes, checks []Check, open []int) bool {
 	if now == nil || len(open) == 1 || len(c.allLinks()) == 1 {
 		return false

@@ -45,7 +45,7 @@ func (w *statusWriter) CloseNotify() <-chan bool {
 	return nil
 }
 
-func (w *statusWriter) Flush() { _ = w.FlushError() } // the next write reports it
+func (w *statusWriter) Flush() { _ = w.FlushError() } // the next write reports the error
 
 func (w *statusWriter) FlushError() error {
 	w.note(http.StatusOK)

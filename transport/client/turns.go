@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// longestTurn is the longest time for which a waiter holds up others without a check. A reset or an edit can end a longer wait
-// early.
+// longestTurn is how long the first waiter in a queue may sleep between checks while others are behind it. It checks
+// again because a reset or an edit can make tokens available early.
 const longestTurn = time.Second
 
-// turns lets the waiters of a bucket check one at a time and in their order, once one of them was denied. A waiter with
-// several limits needs the turn of each, since any caller of one of them could starve it.
+// turns is a FIFO lock per bucket. Once a waiting call has been denied, the calls for that bucket check one at a time.
+// A call with several limits locks all their buckets, since callers of any one of them could starve it.
 type turns struct {
 	mu     sync.Mutex // guards queues, and their waiters
 	queues map[rateID]*queue
@@ -19,7 +19,7 @@ type turns struct {
 
 type queue struct {
 	turn    chan struct{} // full while a waiter has the turn
-	waiters int           // including that one
+	waiters int           // including the waiter that has the turn
 }
 
 // longest returns the number of waiters in the longest queue of these buckets.

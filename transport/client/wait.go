@@ -84,7 +84,7 @@ func (c *Client) WaitCheck(ctx context.Context, check Check) (Answer, error) {
 		if w.queued && errors.Is(err, context.Canceled) {
 			c.cancelled.add(w.ids, time.Since(w.began))
 		}
-		// A start inside a pause would only earn another 429.
+		// Reserve again if the start falls in a pause, since the vendor would only respond with another 429.
 		if err != nil || !time.Now().Before(c.pauses.earliestStart(&check)) {
 			return a, err
 		}
@@ -132,15 +132,16 @@ type waiter struct {
 	c     *Client
 	check Check
 	ids   []rateID // see ratesOf
-	// bounded also ends with the caller's MaxWait, which bounds the sleeps but must not abort a check.
+	// bounded is the caller's context with MaxWait as its timeout. It bounds the sleeps, but must not abort a check.
 	bounded context.Context
 	endTurn func()           // nil unless it is the turn of this waiter
 	ticket  *waitlist.Ticket // nil until it has a start time to wait for
 	began   time.Time
-	queued  bool // it has met a queue of reservations, so its cancellation is a lesson for later calls
+	queued  bool // the call has had to queue, so Client.cancelled records its cancellation
 }
 
-// line names the reservations that can replace that of this waiter: those of the same limits in any order, if they cover its costs.
+// line returns the waiter's queue in the waitlist, and its cost for each limit. Calls with the same key and limits, in
+// any order, share a queue and can take over each other's reservations.
 func (w *waiter) line(a *Answer) (line waitlist.Line, costs []int64) {
 	line.Key = w.check.keyAt(0)
 	parts := w.check.partsOf(a)
@@ -207,8 +208,8 @@ func (w *waiter) sleepUntilDue(ctx context.Context, alarm <-chan time.Time) bool
 	return false
 }
 
-// sleepAndPeek sleeps until the ticket is due, and peeks shortly before. A ticket that takes over an abandoned start time is
-// due without notice, and so peeks then.
+// sleepAndPeek sleeps until the ticket is due, and peeks for a pause shortly before. If the ticket takes over an
+// abandoned reservation and is due early, the peek happens at that moment.
 func (w *waiter) sleepAndPeek(ctx context.Context) {
 	isDue := w.sleepUntilDue(ctx, time.After(time.Until(w.ticket.Start())-peekLead))
 	if ctx.Err() != nil {
@@ -228,8 +229,8 @@ func (w *waiter) sleepAndPeek(ctx context.Context) {
 // reserve repeats the check until it is allowed.
 func (w *waiter) reserve(ctx context.Context) (Answer, error) {
 	defer w.leave()
-	// Callers in a loop would otherwise take each free reservation, and starve those that were denied. One that is short of
-	// time, or that a node may refuse, checks first, so that it can fail at once.
+	// Queue behind the denied callers, which callers in a loop would otherwise starve. A call skips the queue if its
+	// deadline is near or its check may be invalid, so that it can fail at once.
 	othersWait := w.c.turns.longest(w.ids) > 0
 	if othersWait && timeLeft(w.bounded) > longestTurn && w.c.pacer.isPossible(&w.check) {
 		if err := w.takeTurn(); err != nil {
@@ -244,7 +245,7 @@ func (w *waiter) reserve(ctx context.Context) (Answer, error) {
 		if horizon < within && !w.c.pacer.mayLock(w.ids) {
 			asked = horizon
 		}
-		// Even the shortest wait makes a node refuse a limit that has no reservations.
+		// Send at least 1 ms, so that the node rejects a limit that does not support reservations.
 		w.check.MaxWait = max(asked, time.Millisecond)
 		a, err := w.c.Check(ctx, w.check)
 		switch {
@@ -279,7 +280,7 @@ func (w *waiter) ended(ctx context.Context) error {
 	return cmp.Or(ctx.Err(), fmt.Errorf("wait for limit %q: %w: other callers were first", cmp.Or(limitsOf(&w.check), "default"), ErrWaitTooLong))
 }
 
-// hopeless returns an error if tokens that come after a wait, which may be Never, are of no use to a caller.
+// hopeless returns an error if the wait for tokens is Never, or longer than the time that the caller has left.
 func hopeless(a *Answer, cost int64, wait, left time.Duration) error {
 	switch {
 	case wait == Never && cost > a.Burst:
@@ -302,7 +303,7 @@ func (w *waiter) backOff(denial *Answer, denials int, patience time.Duration) er
 	if denial.PausedFor > 0 {
 		delay = min(delay, longestPausedSleep-rand.N(time.Second))
 	}
-	if patience != forever { // younger calls go first, until this one has outlived the cancelled ones
+	if patience != forever { // this call will probably be cancelled, so newer calls go first until that time has passed
 		w.queued = true
 		w.leave()
 		return sleep(w.bounded, min(delay, outlived(outlived(patience))-time.Since(w.began), longestPausedSleep))
