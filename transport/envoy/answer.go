@@ -23,14 +23,14 @@ const (
 
 type descriptorStatus = rlsv3.RateLimitResponse_DescriptorStatus
 
-// Figures are a status with its parts, in one piece of memory.
+// figures holds a descriptor's status and the messages that it points to, in one allocation.
 type figures struct {
 	status descriptorStatus
 	limit  rlsv3.RateLimitResponse_RateLimit
 	reset  durationpb.Duration
 }
 
-// answer decides a request of a caller that may ask. waited is its time in the queue.
+// answer decides a request of an authorized caller. waited is the time that the request has spent in the queue.
 func (s *Service) answer(
 	ctx context.Context, client identity.Client, waited time.Duration, r *rlsv3.RateLimitRequest,
 ) (*rlsv3.RateLimitResponse, error) {
@@ -62,8 +62,8 @@ func (s *Service) answer(
 	return m, nil
 }
 
-// statusOf returns the status of a descriptor. It has no figures if nothing limits the descriptor, or if the node
-// that knows them did not answer in time.
+// statusOf returns the status of a descriptor. The status has no limit or reset time if nothing limits the descriptor,
+// or if the bucket's owner has not responded in time.
 func (c *call) statusOf(d *descriptor, f *figures) *descriptorStatus {
 	st := &f.status
 	st.Code = ok
@@ -101,7 +101,7 @@ var shadowOverLimit = protowire.AppendVarint(protowire.AppendTag(nil, 6, protowi
 // untilReset returns the seconds until the period of a limit ends, at least 1.
 func (c *call) untilReset(d *descriptor) int64 {
 	left := d.answer.ResetAfter
-	if d.rule.Requests == 0 { // no bucket was asked
+	if d.rule.Requests == 0 { // a limit of 0 has no bucket
 		one, _ := bucket.NewQuota(1, c.service.periodOf(d.rule, d.multiple))
 		_, end := one.Period(time.Now())
 		left = time.Until(end)
@@ -109,7 +109,8 @@ func (c *call) untilReset(d *descriptor) int64 {
 	return max(1, request.InUnits(left, time.Second))
 }
 
-// denied reports whether the request is over a limit. Limits in quota mode deny it only together: see quotaGroups.
+// denied reports whether the request is over a limit. Limits in quota mode deny it only if every group of them is
+// exhausted: see quotaGroups.
 func (c *call) denied(statuses []*descriptorStatus) bool {
 	for i, st := range statuses {
 		if st.GetCode() == over && !c.inQuotaMode(&c.asked[i]) {
@@ -132,8 +133,7 @@ func (c *call) inQuotaMode(d *descriptor) bool {
 	return d.rule.Quota || (c.service.config.Quota && !d.rule.Unlimited)
 }
 
-// A quotaGroup has the descriptors for one backend, such as a model that can answer a request. It is over if one of
-// its limits is.
+// A quotaGroup stands for the descriptors of one backend, such as an AI model. It is exhausted (over) if any of their limits is.
 type quotaGroup struct {
 	backend, model string
 	named          bool // the descriptors name their backend

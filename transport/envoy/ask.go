@@ -21,11 +21,11 @@ import (
 // A Limiter decides checks, as node.Node does.
 type Limiter interface {
 	CheckWithin(ctx context.Context, budget time.Duration, checks []node.Check, answers []node.Answer)
-	// SetOthers names the limits that checks bring along, so that each is counted by itself.
+	// SetOthers registers the names of inline limits, so that each gets its own metrics.
 	SetOthers(names []string)
 }
 
-// A call is one request while it is decided. It is reused for others.
+// A call is the state of one request while it is decided. Calls are pooled.
 type call struct {
 	service *Service
 	rules   *ruleSet
@@ -44,16 +44,16 @@ type descriptor struct {
 	*ratelimitv3.RateLimitDescriptor
 	entries  []rules.Entry
 	rule     *rules.Rule // nil if nothing limits the descriptor
-	terms    *terms      // of the rule
-	multiple uint32      // of the rule's unit, that the caller brought along; 0 if there is none
-	key      string      // of its bucket
+	terms    *terms      // the rule as a Tokenring limit
+	multiple uint32      // unit_multiplier of the limit override in the request, or 0
+	key      string      // the key of the descriptor's bucket
 	hits     int64
-	joint    bool         // it is only charged if all joint descriptors allow the request
-	late     bool         // it follows a joint descriptor with the same bucket and another limit
+	joint    bool         // part of the all-or-nothing check: charged only if all its descriptors allow the request
+	late     bool         // checked last, since a joint descriptor has the same bucket with another limit
 	spent    bool         // the hits count even if the request is denied
-	first    *descriptor  // of the joint ones with the same bucket, which takes the hits of all; nil for itself
-	more     int64        // hits of the others that it takes
-	answer   *node.Answer // nil if no bucket was asked
+	first    *descriptor  // the earlier joint descriptor that this one duplicates, and that takes its hits; or nil
+	more     int64        // the hits of this descriptor's duplicates
+	answer   *node.Answer // nil if the descriptor needed no check
 }
 
 var calls = sync.Pool{New: func() any { return new(call) }}
@@ -103,7 +103,7 @@ func (c *call) read(r *rlsv3.RateLimitRequest) error {
 	return nil
 }
 
-// findRule sets the rule of a descriptor: the one that the caller brought along, or else that of the configuration.
+// findRule sets the rule of a descriptor: the limit override in the request, or else the matching rule of the configuration.
 func (c *call) findRule(d *descriptor) error {
 	if brought := d.GetLimit(); brought != nil {
 		if err := d.bring(brought); err != nil {
@@ -121,8 +121,8 @@ func (c *call) findRule(d *descriptor) error {
 
 // countHits sets the number of hits, which is that of the whole request unless the descriptor has its own.
 //
-// Only a request's single hit is known to ask for permission. Any other number may be a cost that Envoy reports
-// after the response, and it ignores the answer to that.
+// Only the default of one hit is certain to precede the work. Any other number may be a cost that Envoy reports
+// afterwards, ignoring the verdict, so it counts as already spent.
 func (d *descriptor) countHits(all uint32) {
 	d.hits, d.spent = int64(max(all, 1)), all > 1
 	if own := d.GetHitsAddend(); own != nil {
@@ -131,7 +131,7 @@ func (d *descriptor) countHits(all uint32) {
 	d.hits = min(d.hits, bucket.MaxCost)
 }
 
-// bring makes a rule of the limit that came with a descriptor.
+// bring sets the descriptor's rule from the limit override in the request.
 func (d *descriptor) bring(l *ratelimitv3.RateLimitDescriptor_RateLimitOverride) error {
 	unit := rules.Unit(l.GetUnit())
 	if _, known := lengths[unit]; !known {
@@ -148,7 +148,7 @@ func (d *descriptor) bring(l *ratelimitv3.RateLimitDescriptor_RateLimitOverride)
 	return nil
 }
 
-// replace drops the rules that another rule of the call replaces. An unlimited one stays, as in the reference server.
+// replace drops the matched rules that another matched rule lists under replaces. An unlimited rule stays, as in envoyproxy/ratelimit.
 func (c *call) replace() {
 	var replaced []string
 	for i := range c.asked {
@@ -163,8 +163,8 @@ func (c *call) replace() {
 	}
 }
 
-// ask decides all descriptors that have a limit. Those that are charged by themselves come first, then the joint check,
-// and then those that bring another limit for one of its buckets.
+// ask decides all descriptors that have a limit. Independent descriptors come first, then the all-or-nothing (joint)
+// check, and last the descriptors that share a bucket with that check but have another limit.
 func (c *call) ask(ctx context.Context, client identity.Client, waited time.Duration) error {
 	c.chooseJoint()
 	for i := range c.asked {
@@ -208,12 +208,11 @@ func (c *call) ask(ctx context.Context, client identity.Client, waited time.Dura
 	return nil
 }
 
-// chooseJoint gives each descriptor with a limit its key, and marks those that are only charged if all of them allow the
-// request. A bucket is only there once, as joint checks want it: Envoy repeats a descriptor if a route and its virtual
-// host have the same action.
+// chooseJoint sets the key of each limited descriptor, and selects those that form the all-or-nothing (joint) check. That check may
+// name a bucket only once, so duplicates are merged. Envoy sends duplicates if a route and its virtual host have the same action.
 func (c *call) chooseJoint() {
 	buckets := map[bucketID]*descriptor{} // of the joint descriptors
-	var space [256]byte                   // for most keys
+	var space [256]byte                   // large enough for most keys
 	for i := range c.asked {
 		d := &c.asked[i]
 		if !d.limited() {
@@ -226,7 +225,7 @@ func (c *call) chooseJoint() {
 		id := bucketID{d.terms.bucket, d.key}
 		if first := buckets[id]; first == nil {
 			d.joint, buckets[id] = true, d
-		} else if first.terms.limit == d.terms.limit { // callers may bring different ones
+		} else if first.terms.limit == d.terms.limit { // limit overrides in the request may differ
 			d.first, first.more = first, first.more+d.hits
 		} else {
 			d.late = true
@@ -247,7 +246,7 @@ func (c *call) add(at int) {
 	case d.GetIsNegativeHits():
 		check.Cost, check.Charge = -d.hits, false
 	case d.rule.Requests == 0:
-		check.Cost = max(check.Cost, 1) // such a rule has no bucket in which a peek could find a debt
+		check.Cost = max(check.Cost, 1) // a limit of 0 has no bucket, so a cost of 0 would never be denied
 	}
 	c.order, c.checks = append(c.order, at), append(c.checks, check)
 }

@@ -10,9 +10,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Decode decodes a request, and reports whether v is one. The library would refuse a text that is not UTF-8. Envoy
-// sends such texts, since headers may have them, and lets a request through that the service refuses. So any client
-// could get past its limit.
+// Decode decodes data into v if v is a rate limit request, and reports whether it is. Unlike the protobuf library, it accepts invalid
+// UTF-8. Envoy copies such strings from headers and fails open on an error, so rejecting them would let any client bypass its limit.
 func Decode(data []byte, v any) (isRequest bool, err error) {
 	if in, ok := v.(*incoming); ok {
 		if err := in.wait(len(data)); err != nil {
@@ -49,7 +48,7 @@ func decodeRequest(f fields, r *rlsv3.RateLimitRequest) error {
 	return f.err
 }
 
-// A decoded is a descriptor with its first entry, in one piece of memory. Most have no other.
+// A decoded holds a descriptor and its first entry in one allocation. Most descriptors have only one entry.
 type decoded struct {
 	ratelimitv3.RateLimitDescriptor
 	first ratelimitv3.RateLimitDescriptor_Entry
@@ -69,7 +68,7 @@ func (d *decoded) addEntry() *ratelimitv3.RateLimitDescriptor_Entry {
 
 func (d *decoded) decode(f fields) error {
 	const entries = 1
-	var rest []byte // the other fields have no texts, so the library reads them
+	var rest []byte // the other fields have no strings, so the protobuf library can decode them
 	for f.next() {
 		if !f.is(entries, protowire.BytesType) {
 			rest = append(rest, f.data[f.begin:f.end]...)

@@ -6,10 +6,9 @@
 // A request has one or more descriptors, and each has at most one rule. The limits are quotas: all tokens come back
 // when the second, minute or day ends.
 //
-// The reference server charges each descriptor, also if another one denies the request. Here such a request takes
-// nothing: descriptors are joint checks. The exceptions are charged by themselves. These are descriptors with a
-// number of hits of their own, which were mostly spent already, and rules in shadow or quota mode, which deny no
-// request alone.
+// The reference server charges each descriptor even if another one denies the request. Here the descriptors form one all-or-nothing
+// (joint) check, so a denied request takes nothing. Two kinds are charged independently: descriptors with a hits_addend, which is
+// usually a cost that was already spent, and rules in shadow or quota mode, which cannot deny a request on their own.
 //
 // Envoy waits 20 ms for an answer unless told otherwise. So a check gets half of the time that the caller
 // has left, and the failure policy answers after that.
@@ -46,24 +45,23 @@ import (
 
 // Config says how a Service answers. Most names follow the environment variables of envoyproxy/ratelimit.
 type Config struct {
-	// Callers are the networks whose calls are answered. If nil, these are loopback and private networks, unless
-	// tokens are required. A client certificate or a token with the right key admits a caller from any network.
+	// Callers are the networks whose calls are answered. If nil, these are loopback and private networks, unless tokens
+	// are required. A client certificate or a token with the permission "key" admits a caller from any network.
 	Callers []netip.Prefix
 	// OwnNetworks count as private networks if Callers is nil. Pods can have global IPv6 addresses.
 	OwnNetworks []netip.Prefix
-	// Certified returns an error if the certificate of a caller does not allow it to ask over gRPC. If it is set,
-	// networks do not matter there.
+	// Certified returns an error if a client certificate does not authorize gRPC calls. If it is set, Callers does not apply to gRPC.
 	Certified func(tls.ConnectionState) error
 
 	ResponseHeaders Headers // for the client
 	RequestHeaders  Headers // for the backend
 	PerUnit         bool    // adds headers for each unit too, such as RateLimit-Limit-Minutes
-	Metadata        bool    // tells Envoy which limits were asked, as dynamic metadata
+	Metadata        bool    // sends the checked descriptors to Envoy as dynamic metadata
 
 	Shadow        bool    // no request is denied
 	Quota         bool    // all rules are in quota mode
 	CalendarMonth bool    // months are those of the calendar in UTC, not 30 days
-	NearRatio     float64 // above this part of a limit, hits count as near to it; 0.8
+	NearRatio     float64 // fraction of a limit above which hits count as near the limit; 0.8 by default
 	// UnreadyWithoutRules keeps the node from being ready while it has no domain.
 	UnreadyWithoutRules bool
 
@@ -82,7 +80,7 @@ type Config struct {
 	Refusals *refusals.Monitor
 }
 
-// Headers are the names of headers that carry the figures of a limit. The zero value adds none.
+// Headers are the names of the headers that describe a limit. The zero value adds none.
 type Headers struct{ Limit, Remaining, Reset string }
 
 // A Service answers the calls of Envoy. Its methods may be called concurrently.
@@ -95,12 +93,12 @@ type Service struct {
 	metrics *metrics
 }
 
-// A ruleSet has the rules, and what follows from each.
+// A ruleSet has the rules, and the Tokenring limit (terms) derived from each.
 type ruleSet struct {
 	*rules.Set
 	terms  map[*rules.Rule]*terms
-	byName map[string]*terms // those that are counted by themselves
-	// twins numbers the rules whose buckets have the same name and limit.
+	byName map[string]*terms // the limited rules that have their own name in metrics
+	// twins groups the rules that have the same bucket name and limit, and gives each an index in its group.
 	twins map[twinID]map[*rules.Rule]int
 }
 
@@ -137,7 +135,7 @@ func New(c Config) *Service {
 	}
 }
 
-// SetRules replaces the rules. What was used stays used. Calls must not overlap.
+// SetRules replaces the rules. Buckets keep their usage. It must not be called concurrently with itself.
 func (s *Service) SetRules(set *rules.Set) {
 	next := &ruleSet{set, map[*rules.Rule]*terms{}, map[string]*terms{}, map[twinID]map[*rules.Rule]int{}}
 	names := map[string]*hitCounts{}
@@ -167,8 +165,8 @@ func (s *Service) SetRules(set *rules.Set) {
 	s.config.OnRules()
 }
 
-// CheckOf returns a check of the bucket that a rule has for a key, for operators. The limit is the name of the rule in
-// lists. It reports whether there is such a rule, and returns an error if the rule does not limit this key.
+// CheckOf returns a check of the bucket that a rule has for a key, for the admin API. limit is the rule's display name.
+// It reports whether there is such a rule, and returns an error if the rule does not limit this key.
 func (s *Service) CheckOf(limit, key string, cost int64) (node.Check, bool, error) {
 	set := s.rules.Load()
 	if set == nil || set.byName[limit] == nil {
@@ -187,7 +185,8 @@ func (s *Service) CheckOf(limit, key string, cost int64) (node.Check, bool, erro
 	return node.Check{Inline: true, Rule: t.limit, Bucket: t.bucket, Limit: limit, Key: key, Cost: cost}, true, nil
 }
 
-// Twins is a bucket.Divider, so that a flood of one rule evicts no buckets of another with the same numbers.
+// Twins is a bucket.Divider. It tells rules with identical parameters apart, so that a flood of keys under one rule
+// does not evict the buckets of another.
 func (s *Service) Twins(name string, l bucket.Limit) func(key string) int {
 	set := s.rules.Load()
 	if set == nil || len(set.twins[twinID{name, l}]) < 2 {
@@ -197,7 +196,7 @@ func (s *Service) Twins(name string, l bucket.Limit) func(key string) int {
 	return func(key string) int { return numbers[set.Match(parseKey(key))] }
 }
 
-// RuleOf returns the name of the rule that limits a key, as in lists, or "envoy" if that is not known.
+// RuleOf returns the display name of the rule that limits a key, or "envoy" if that is not known.
 func (s *Service) RuleOf(key string) string {
 	if set := s.rules.Load(); set != nil {
 		if rule := set.Match(parseKey(key)); rule != nil {
@@ -207,7 +206,7 @@ func (s *Service) RuleOf(key string) string {
 	return "envoy"
 }
 
-// Limits yields the limit of each rule with its name in lists.
+// Limits yields the display name and the limit of each rule.
 func (s *Service) Limits() iter.Seq2[string, bucket.Limit] {
 	return func(yield func(string, bucket.Limit) bool) {
 		if set := s.rules.Load(); set != nil {

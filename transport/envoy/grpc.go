@@ -39,7 +39,7 @@ func (s *Service) Register(to grpc.ServiceRegistrar) {
 // of a Unix socket has the zero address.
 func (s *Service) Expects(peer netip.Addr) bool { return s.gate.ExpectsEnvoy(&s.callers, peer) }
 
-// Trusts reports whether JSON would admit a sender. It logs and counts nothing.
+// Trusts reports whether [Service.JSON] would admit a sender. It logs and counts nothing.
 func (s *Service) Trusts(from identity.Evidence) bool { return s.gate.TrustsEnvoy(&s.callers, from) }
 
 // ShouldRateLimit answers a call over gRPC.
@@ -48,7 +48,7 @@ func (s *Service) ShouldRateLimit(ctx context.Context, r *rlsv3.RateLimitRequest
 	return s.serve(&in, r, func() error { return in.wait(proto.Size(r)) })
 }
 
-// An incoming is a request that Decode queues before it decodes it. To other codecs it is the plain request.
+// An incoming is a request that waits in the fair queue before Decode decodes it. Other codecs see only the embedded request.
 type incoming struct {
 	rlsv3.RateLimitRequest
 	ctx  context.Context // of the call
@@ -56,7 +56,7 @@ type incoming struct {
 	turn fairqueue.Turn
 }
 
-// wait blocks until a message of this size in bytes has its turn.
+// wait blocks until the fair queue admits a message of this size in bytes.
 func (in *incoming) wait(size int) (err error) {
 	var from netip.Addr
 	if p, ok := peer.FromContext(in.ctx); ok {
@@ -66,7 +66,7 @@ func (in *incoming) wait(size int) (err error) {
 	return err
 }
 
-// serve responds to a call. After receive, the call has its turn and r is decoded.
+// serve responds to a call. receive waits in the fair queue, and decodes the request into r.
 func (s *Service) serve(in *incoming, r *rlsv3.RateLimitRequest, receive func() error) (_ *rlsv3.RateLimitResponse, err error) {
 	var span *tracing.Span
 	defer func() {

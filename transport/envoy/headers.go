@@ -10,8 +10,8 @@ import (
 	"github.com/tokenring/tokenring/transport/envoy/rules"
 )
 
-// addHeaders adds the headers that the settings ask for, with the figures of the tightest limit. Clients do not get those of a
-// limit in shadow mode, or they would stop.
+// addHeaders adds the configured headers, which describe the tightest limit. Response headers ignore limits in shadow
+// mode, since clients would throttle themselves.
 func (c *call) addHeaders(m *rlsv3.RateLimitResponse) {
 	s := c.service
 	if s.config.ResponseHeaders == (Headers{}) && s.config.RequestHeaders == (Headers{}) {
@@ -49,8 +49,8 @@ func (s *Service) headers(names Headers, statuses []*descriptorStatus) []*corev3
 	return all
 }
 
-// tightestOf returns the status with the fewest hits left, among those with a limit for a unit, or for any with
-// NoUnit. It is the first of several, but a denial goes before, and then the last one counts.
+// tightestOf returns the last denied status, or else the first one with the fewest hits left. It considers only limits
+// with the given unit, or all limits with NoUnit.
 func tightestOf(statuses []*descriptorStatus, unit rules.Unit) *descriptorStatus {
 	var best *descriptorStatus
 	for _, st := range statuses {

@@ -10,8 +10,8 @@ import (
 	"github.com/tokenring/tokenring/transport/envoy/rules"
 )
 
-// appendKey appends the key of a descriptor: the domain, and each entry behind a space. Entries with a pattern share
-// their tokens. What is longer than a key may be counts by its SHA-256.
+// appendKey appends the key of a descriptor, such as "shop user=ann": the domain, then the entries. An entry's pattern
+// replaces its value, so all matching values share a bucket. A key that is too long is replaced with its SHA-256.
 func appendKey(to []byte, domain string, entries []rules.Entry, patterns []string) []byte {
 	to = escape(to, domain)
 	for i, e := range entries {
@@ -27,8 +27,8 @@ func appendKey(to []byte, domain string, entries []rules.Entry, patterns []strin
 	return to
 }
 
-// escape appends a part of a key, in which the characters between parts are written as %20 and %3D. So other parts
-// make another key. Bytes that are not UTF-8 are written in the same way, since keys are text.
+// escape appends a part of a key. It percent-encodes the separators and %, so that different descriptors get different
+// keys. It also encodes invalid UTF-8, since keys are text.
 func escape(to []byte, part string) []byte {
 	plain := 0 // where the bytes begin that are yet to be appended
 	for i := 0; i < len(part); {
@@ -52,7 +52,7 @@ func parseKey(key string) (domain string, entries []rules.Entry) {
 		if plain, err := url.PathUnescape(part); err == nil {
 			return plain
 		}
-		return part // an operator has typed a % as it is
+		return part // an operator has typed an unescaped %
 	}
 	parts := strings.Split(key, " ")
 	for _, entry := range parts[1:] {

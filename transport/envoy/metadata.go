@@ -8,8 +8,8 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 )
 
-// metadata returns what Envoy keeps with the request: what was asked, and what the configuration says about the
-// limits that have allowed it.
+// metadata returns the dynamic metadata for Envoy: the request's descriptors, and the configured metadata of the rules
+// that have allowed it.
 func (c *call) metadata(r *rlsv3.RateLimitRequest, statuses []*descriptorStatus) *structpb.Struct {
 	var descriptors, passed []*structpb.Value
 	about := map[string]*structpb.Value{}
@@ -43,8 +43,8 @@ func (c *call) metadata(r *rlsv3.RateLimitRequest, statuses []*descriptorStatus)
 	return &structpb.Struct{Fields: fields}
 }
 
-// merge adds the fields of a rule's metadata that are not there yet, at every depth. It changes no struct that it
-// finds, since those belong to the rules.
+// merge recursively adds the fields of from that into lacks. It copies a nested struct before changing it, since the
+// rules share those.
 func merge(into map[string]*structpb.Value, from *structpb.Struct) {
 	for name, value := range from.GetFields() {
 		switch first := into[name]; {
@@ -79,7 +79,7 @@ func structOf(fields map[string]*structpb.Value) *structpb.Value {
 	return structpb.NewStructValue(&structpb.Struct{Fields: fields})
 }
 
-// textOf replaces bytes that are not UTF-8, which an answer must not have.
+// textOf returns s as a value. It replaces invalid UTF-8, which protobuf does not allow.
 func textOf(s string) *structpb.Value {
 	return structpb.NewStringValue(strings.ToValidUTF8(s, "\uFFFD"))
 }

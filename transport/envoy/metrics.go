@@ -9,7 +9,7 @@ import (
 	"github.com/tokenring/tokenring/transport/envoy/rules"
 )
 
-// Bounds of the names in metrics. Envoy Gateway can send thousands of rules.
+// Bounds on the number and length of rule names in metric labels. Envoy Gateway can send thousands of rules.
 const (
 	mostNames   = 1000
 	longestName = 200 // bytes
@@ -17,13 +17,14 @@ const (
 	otherRules = "envoy:others"
 )
 
-// nameOf returns the name of a rule in metrics and lists. No limit of a limits file has a colon in its name.
+// nameOf returns the display name of a rule, for metrics and the admin API. It cannot collide with a name in the limits
+// file, which has no colon.
 func nameOf(r *rules.Rule) string { return "envoy:" + input.Cut(r.Path, longestName) }
 
 type metrics struct {
 	hits   *prometheus.CounterVec
 	errors *prometheus.CounterVec
-	names  map[string]*hitCounts // of the present rules
+	names  map[string]*hitCounts // the counters of the current rules
 }
 
 // hitCounts count the hits of one rule.
@@ -47,7 +48,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 	return m
 }
 
-// The reasons for a call without an answer.
+// The values of the label "reason" for failed calls.
 const (
 	refused = "refused"
 	invalid = "invalid"
@@ -69,7 +70,7 @@ func (m *metrics) keep(names map[string]*hitCounts) {
 	m.names = names
 }
 
-// count counts the hits of a descriptor. Those above the given part of a limit are near to it.
+// count adds the hits of a descriptor to the metrics. Allowed hits beyond nearRatio of the limit count as "near".
 func (d *descriptor) count(nearRatio float64) {
 	if d.rule == nil || d.terms.counts == nil {
 		return

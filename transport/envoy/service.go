@@ -41,7 +41,7 @@ func (s *Service) WriteRules(to io.Writer) error {
 // JSON answers a request over HTTP, whose body is a RateLimitRequest in JSON.
 func (s *Service) JSON(ctx context.Context, from identity.Evidence, body []byte) (code int, mediaType string, answer []byte) {
 	var turn fairqueue.Turn
-	defer turn.End() // encoding takes as long as decoding
+	defer turn.End() // hold the turn while encoding too, which costs as much as decoding
 	m, err := s.fromJSON(ctx, from, body, &turn)
 	s.metrics.countError(err)
 	switch {
@@ -54,7 +54,7 @@ func (s *Service) JSON(ctx context.Context, from identity.Evidence, body []byte)
 	}
 	text, _ := protojson.Marshal(m) // cannot fail: all texts are valid UTF-8
 	var compact bytes.Buffer
-	_ = json.Compact(&compact, text) // protojson puts spaces where it likes
+	_ = json.Compact(&compact, text) // protojson's white space is not stable
 	code = 200
 	if m.GetOverallCode() == over {
 		code = 429
@@ -65,7 +65,7 @@ func (s *Service) JSON(ctx context.Context, from identity.Evidence, body []byte)
 func (s *Service) fromJSON(ctx context.Context, from identity.Evidence, body []byte, turn *fairqueue.Turn) (*rlsv3.RateLimitResponse, error) {
 	client, err := s.gate.AdmitEnvoy(&s.callers, from)
 	if err != nil {
-		if bytes.Contains(body, []byte(`"descriptors"`)) { // scanners try /json too
+		if bytes.Contains(body, []byte(`"descriptors"`)) { // do not record port scanners, which request /json too
 			s.gate.RefusedEnvoy(&s.callers, from, err)
 		}
 		return nil, admission.Status(err)
@@ -81,7 +81,7 @@ func (s *Service) fromJSON(ctx context.Context, from identity.Evidence, body []b
 	return s.answer(ctx, client, turn.Waited, r)
 }
 
-// countError counts a call without an answer.
+// countError counts a failed call, by reason.
 func (m *metrics) countError(err error) {
 	if err == nil {
 		return

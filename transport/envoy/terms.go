@@ -8,24 +8,24 @@ import (
 	"github.com/tokenring/tokenring/transport/envoy/rules"
 )
 
-// Terms are what the service needs to know of a rule with each request.
+// terms is a rule converted to a Tokenring limit, with its names and counters.
 type terms struct {
 	limit  bucket.Limit
-	bucket string     // name of its buckets: with another unit, a rule has another bucket
-	name   string     // in metrics and lists; "" if the caller brought the rule along
+	bucket string     // the bucket name; it includes the unit, so a new unit starts new buckets
+	name   string     // the display name; "" for a limit override in a request
 	counts *hitCounts // nil if name is ""
 }
 
-// lengths are the units as periods of one length, aligned to 1970-01-01 UTC.
+// lengths has the fixed duration of each unit. Periods are aligned to 1970-01-01 UTC.
 var lengths = map[rules.Unit]time.Duration{
 	rules.Second: time.Second, rules.Minute: time.Minute, rules.Hour: time.Hour, rules.Day: 24 * time.Hour,
 	rules.Week: 7 * 24 * time.Hour, rules.Month: 30 * 24 * time.Hour, rules.Year: 365 * 24 * time.Hour,
 }
 
-// mostYears is the longest period that a caller may bring along.
+// mostYears bounds the period of a limit override in a request.
 const mostYears = 100
 
-// termsOf returns the terms of a rule that is not counted by itself.
+// termsOf converts a rule to terms without a name or counters. multiple is the unit multiplier, or 0.
 func (s *Service) termsOf(r *rules.Rule, multiple uint32) *terms {
 	t := &terms{bucket: "envoy " + r.Unit.String()}
 	if r.Unlimited {
@@ -34,7 +34,7 @@ func (s *Service) termsOf(r *rules.Rule, multiple uint32) *terms {
 	if multiple > 1 {
 		t.bucket = fmt.Sprintf("envoy %d %vs", multiple, r.Unit)
 	}
-	// Errors cannot come here: the unit is valid, and a rule that allows nothing needs no quota.
+	// The unit is valid, so only a limit of 0 can fail, and that needs no quota.
 	t.limit, _ = bucket.NewQuota(int64(r.Requests), s.periodOf(r, multiple))
 	return t
 }

@@ -14,15 +14,15 @@ import (
 // The generated messages of one check take over 600 bytes. Allocating and collecting them would take a tenth of the CPU
 // time of a batch, so CheckBatch and CheckStream reuse them.
 
-// batchMemory has the messages of one batch. Those beyond the length of a slice are zero.
+// batchMemory has the reusable messages of one batch. Elements between a slice's length and its capacity are zeroed.
 type batchMemory struct {
 	requests  []checkRequest
 	responses []tokenringv1.CheckResponse
 	pool      *sync.Pool
 }
 
-// batchMemories[n] has memories for 2^n checks. With a single pool, a stream that does not read its responses could hold
-// the memory of a large batch with each small one.
+// batchMemories has one pool per size class: index n is for up to 2^n checks. With a single pool, a stream that does
+// not read its responses could pin a large buffer with each small batch.
 var batchMemories [bits.UintSize]sync.Pool
 
 // newBatchMemory returns empty messages for so many checks.
@@ -36,13 +36,13 @@ func newBatchMemory(checks int) *batchMemory {
 	return m
 }
 
-// dropRequests frees what the requests refer to, which can be much more than their responses do.
+// dropRequests clears the requests early, since they can refer to much more memory than the responses.
 func (m *batchMemory) dropRequests() {
 	clear(m.requests)
 	m.requests = m.requests[:0]
 }
 
-// release gives the memory back to the pool. A batch that fails before its response is encoded may leave that out.
+// release returns m to its pool. A batch that fails before its response is encoded need not call it.
 func (m *batchMemory) release() {
 	m.dropRequests()
 	clear(m.responses)
@@ -101,8 +101,8 @@ const (
 	costTag  = 3<<3 | byte(protowire.VarintType)
 )
 
-// decode reads a leading limit, key and cost with one allocation, where the generated method needs four. That method reads
-// the rest, including these fields if they come later.
+// decode reads a leading limit, key and cost with one allocation, where UnmarshalVT needs four. UnmarshalVT reads the
+// rest, including these fields if they come later.
 func (c *checkRequest) decode(data []byte, previousLimit string) error {
 	limit, data, _ := cut(data, limitTag, protowire.ConsumeBytes)
 	c.Limit = previousLimit

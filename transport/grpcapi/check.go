@@ -45,7 +45,7 @@ func (s *Server) checkBatch(ctx context.Context, waited time.Duration, m *batchR
 // clientKey is the key under which greet stores the client in the context of a call.
 type clientKey struct{}
 
-// client returns the client that makes a call, or an error if that client may not ask at all.
+// client identifies the caller, or returns an error if it may not use the API at all.
 func (s *Server) client(ctx context.Context) (identity.Client, error) {
 	if known, ok := ctx.Value(clientKey{}).(identity.Client); ok {
 		return known, nil
@@ -85,7 +85,7 @@ func (s *Server) decideInto(
 	ctx context.Context, waited time.Duration, client identity.Client, checks []*tokenringv1.CheckRequest, messages []tokenringv1.CheckResponse,
 ) (results []*tokenringv1.CheckResponse) {
 	results = make([]*tokenringv1.CheckResponse, len(checks))
-	defer s.gate.Recover(func(e *request.Error) { // streams decide in goroutines of their own
+	defer s.gate.Recover(func(e *request.Error) { // a stream calls this on another goroutine, where nothing else recovers
 		s.tracer.Span(ctx).Fail(e)
 		for i, m := range checks {
 			results[i] = &tokenringv1.CheckResponse{Id: m.GetId(), Error: errorOf(e)}
@@ -130,7 +130,7 @@ func (s *Server) decideInto(
 	return results
 }
 
-// An asked has the checks and the answers of one call of the limiter. It is reused.
+// An asked holds pooled buffers for the checks and answers of one call to the limiter.
 type asked struct {
 	checks  []node.Check
 	answers []node.Answer
@@ -172,12 +172,13 @@ func readRequest(r *request.Request, m *tokenringv1.CheckRequest) error {
 	r.Keys = m.Keys
 	r.Costs = m.Costs
 	if len(m.Costs) > 0 && m.GetCost() == 0 {
-		r.Cost = nil // it is meant for older nodes, which ignore costs and then only peek
+		r.Cost = nil // clients send this 0 for older nodes, which ignore costs and then only peek
 	}
 	return useDryRunCost(r, m)
 }
 
-// useDryRunCost replaces the cost of 0 that is meant for older nodes, which ignore dry_run and then only peek.
+// useDryRunCost takes the cost of a dry run from dry_run_cost. Clients send a cost of 0, so that an older node, which
+// ignores dry_run, only peeks.
 func useDryRunCost(r *request.Request, m *tokenringv1.CheckRequest) error {
 	switch {
 	case m.GetDryRunCost() == 0:
@@ -189,7 +190,7 @@ func useDryRunCost(r *request.Request, m *tokenringv1.CheckRequest) error {
 	return nil
 }
 
-// given returns nil for an empty text, which a client cannot tell from a field that was left out.
+// given returns nil for an empty string, which proto3 does not distinguish from an absent field.
 func given(s *string) *string {
 	if *s == "" {
 		return nil
@@ -228,7 +229,7 @@ func (s *Server) fill(m *tokenringv1.CheckResponse, a *node.Answer) {
 	m.Lease = a.Lease
 	m.Plan = a.Plan
 	m.Used, m.Period = a.Used, a.Period.String()
-	m.Kind = tokenringv1.Kind(a.Kind) // the numbers are the same
+	m.Kind = tokenringv1.Kind(a.Kind) // both enums have the same values
 }
 
 func (s *Server) resultsOf(answers []node.Answer) []*tokenringv1.CheckResponse {

@@ -19,14 +19,13 @@ import (
 	"github.com/tokenring/tokenring/transport/request"
 )
 
-// incoming is what the gRPC library is told to decode in place of the message itself. If it failed to decode
-// a message, it would answer with an internal error at once. So the error is kept in err, and receive reports
-// it as the client's mistake.
+// incoming wraps a message that is passed to the gRPC library for decoding. The library would report a decoding error
+// as INTERNAL. So the codec stores the error in err, and receive reports it as INVALID_ARGUMENT.
 type incoming struct {
 	ctx     context.Context // of the call or stream
 	gate    *admission.Gate
 	message any
-	turn    fairqueue.Turn // of the message; the caller of receive ends it
+	turn    fairqueue.Turn // the message's turn in the fair queue; the caller of receive ends it
 	err     error
 }
 
@@ -145,7 +144,7 @@ func method[Q, A any](name string, s *Server, answer func(context.Context, time.
 		if err == nil {
 			a, err = answer(ctx, turn.Waited, m)
 		}
-		if ctx.Err() != nil { // why the call has ended says more than the error of the checks
+		if ctx.Err() != nil { // cancellation or the deadline is the real cause of any other error
 			err = status.FromContextError(ctx.Err()).Err()
 		}
 		return a, err

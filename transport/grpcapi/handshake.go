@@ -38,7 +38,7 @@ func (c *watchedConn) Read(into []byte) (int, error) {
 	return n, err
 }
 
-// refused reports the error of a check, which a client certificate may have prevented.
+// refused passes the error of a check to the TLS handshake monitor, in case a missing client certificate has caused it.
 func (s *Server) refused(ctx context.Context, err error) {
 	s.listener.Load().Refused(s.gate.EvidenceOf(ctx), err)
 }

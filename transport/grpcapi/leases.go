@@ -9,7 +9,7 @@ import (
 	"github.com/tokenring/tokenring/transport/internal/admission"
 )
 
-// Release gives the places of a lease back. Like Renew, it also serves callers in the same process.
+// Release frees the slots of a lease. Like Renew, it also serves callers in the same process.
 func (s *Server) Release(ctx context.Context, m *tokenringv1.LeaseRequest) (*tokenringv1.LeaseResponse, error) {
 	ctx, span := s.tracer.StartLocal(ctx, "tokenring.Release")
 	defer span.End()

@@ -60,29 +60,28 @@ const (
 	// Close by that long.
 	handshakeTimeout = 3 * time.Second
 	maxStreams       = 100 // open calls and streams on one connection
-	workers          = 256 // goroutines, of which each answers one call after another
-	deciders         = 16  // likewise, for the messages of all streams
+	workers          = 256 // size of the goroutine pool for calls
+	deciders         = 16  // size of the goroutine pool for the messages of all streams
 )
 
 // Config says how a Server is built.
 type Config struct {
-	Node     string // id of this node, which its streams name; "" names none
+	Node     string // id of this node, sent in the header of each stream unless it is ""
 	Limiter  request.Limiter
-	Leases   request.Leaser     // nil if there are none
+	Leases   request.Leaser     // nil if leases are not supported
 	Identity *identity.Resolver // finds out who a client is; nil trusts no client and no proxy
 	// Queue is where large messages wait for their turn. If nil, all are worked on at once.
 	Queue *fairqueue.Queue
 	// Streams bounds how many streams are open at once on all connections. If nil, there is no bound.
 	Streams *connlimit.Limiter
-	// CallTimeout is how long a call that is no stream may take, from its first byte; 5 s. It ends calls
-	// whose message never arrives, so it has to be longer than any answer takes.
+	// CallTimeout bounds a unary call from its first byte. The default is 5 s. It is meant for calls whose message never
+	// arrives, so it must be longer than any decision takes.
 	CallTimeout time.Duration
 	// SendTimeout is how long a client may leave the answers of its stream unread, before the stream ends;
 	// 10 s.
 	SendTimeout time.Duration
 	TLS         *tls.Config // nil is plain text
-	// MaxAge is after which time a connection is asked to end, and MaxAgeGrace how long its calls may then take. 0 is
-	// no limit.
+	// MaxAge is the age at which a connection gets a GOAWAY, and MaxAgeGrace how long its calls may then take. 0 is no limit.
 	MaxAge, MaxAgeGrace time.Duration
 	Guest               *Guest // may be nil
 	Logger              *slog.Logger
@@ -93,10 +92,10 @@ type Config struct {
 	Refusals *refused.Monitor
 }
 
-// A Guest is another service on the same port. It finds out by itself who may call it.
+// A Guest is another gRPC service on the same port, such as Envoy's. It authorizes its own callers.
 type Guest struct {
-	Name     string // with its package
-	Health   string // another name by which health checks ask for it
+	Name     string // the full service name, including the package
+	Health   string // an alias of the service for health checks
 	Register func(grpc.ServiceRegistrar)
 	// Decode decodes the messages that it knows, and reports whether it knows this one.
 	Decode func(data []byte, message any) (known bool, err error)
@@ -110,24 +109,24 @@ type colocator interface {
 // Server answers checks over gRPC.
 type Server struct {
 	tokenringv1.UnimplementedRateLimitServiceServer
-	header   metadata.MD // of each stream of checks
+	header   metadata.MD // sent at the start of each CheckStream
 	gate     *admission.Gate
 	tracer   *tracing.Tracer // nil if tracing is off
 	identity *identity.Resolver
 	streams  *connlimit.Limiter
 	log      *slog.Logger
 
-	colocator colocator // nil if Config.Limiter is none
+	colocator colocator // nil if Config.Limiter does not implement it
 
 	callTimeout time.Duration
 	sendTimeout time.Duration
 	keepalive   keepalive.ServerParameters
 	guest       *Guest
 	credentials credentials.TransportCredentials
-	listener    atomic.Pointer[handshake.Listener] // nil unless Start has got one
+	listener    atomic.Pointer[handshake.Listener] // nil unless Start was given a handshake.Listener
 
 	grpc    *grpc.Server // nil until Start
-	jobs    chan func()  // received by idle deciders
+	jobs    chan func()  // received by idle goroutines in runJobs
 	health  *health.Server
 	leaving context.Context // ends when Close is called, which ends all streams
 	leave   context.CancelFunc
@@ -187,8 +186,7 @@ func (s *Server) newServer() *grpc.Server {
 		grpc.WaitForHandlers(true),
 		// A new goroutine for each call would have to grow its stack, which takes a tenth of a node's time.
 		grpc.NumStreamWorkers(workers),
-		// With windows of a fixed size, the library sends no pings to measure the connection: nearly one with
-		// each message.
+		// Static flow-control windows turn off gRPC's bandwidth estimation, which sends a ping with nearly every message.
 		grpc.StaticStreamWindowSize(maxMessage), grpc.StaticConnWindowSize(maxMessage),
 	)
 	g.RegisterService(s.service(), s)
@@ -198,9 +196,8 @@ func (s *Server) newServer() *grpc.Server {
 	return g
 }
 
-// greet sees a call before its message arrives, which a client can delay for as long as it likes. So it
-// refuses clients that may not ask, and gives the call a deadline. That costs 2 µs, unless the client has set
-// an earlier one.
+// greet is the tap handler: it runs before a call's message arrives, which a client can delay indefinitely. It rejects
+// unauthorized clients, and gives unary calls a deadline. The deadline costs 2 µs, unless the client has set an earlier one.
 func (s *Server) greet(ctx context.Context, call *tap.Info) (context.Context, error) {
 	single := strings.HasPrefix(call.FullMethodName, "/"+tokenringv1.RateLimitService_ServiceDesc.ServiceName+"/") &&
 		call.FullMethodName != tokenringv1.RateLimitService_CheckStream_FullMethodName

@@ -7,9 +7,9 @@ import (
 	"github.com/tokenring/tokenring/transport/request"
 )
 
-// The results of each limit make a response up to 17 times larger, also for clients that do not read them. A client
-// that cannot receive a message loses the responses to checks that were already charged. Responses without results
-// are never measured.
+// Per-limit results make a response up to 17 times larger, even for clients that ignore them. If a message exceeds the
+// client's size limit, the client loses the responses to checks that were already charged. So this file bounds the size
+// of messages that have such results.
 const (
 	maxReceived = 4 << 20 // bytes; the default limit of gRPC clients
 

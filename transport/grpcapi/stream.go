@@ -31,7 +31,7 @@ type checkStream = grpc.BidiStreamingServer[tokenringv1.CheckBatchRequest, token
 type conversation struct {
 	server *Server
 	stream checkStream
-	begin  time.Time           // of the clock for deadlines
+	begin  time.Time           // zero point of the stream's clock, to which deadline_ms refers
 	places chan struct{}       // holds one entry for each message that is being decided
 	room   *semaphore.Weighted // bounds the checks whose answers were not sent yet
 	out    chan decided
@@ -42,7 +42,7 @@ type conversation struct {
 	deciding sync.WaitGroup // messages that are being decided
 }
 
-// decided has the responses to one message, and the memory that the writer releases after sending them.
+// decided has the responses to one message, and the pooled memory that write releases after sending them.
 type decided struct {
 	results []*tokenringv1.CheckResponse
 	memory  *batchMemory
@@ -65,8 +65,7 @@ func (s *Server) CheckStream(stream checkStream) error {
 	}
 	var err error
 	read := make(chan error, 1)
-	// If the reader waits for a message, it only ends after this method has returned. So it is not waited for
-	// here, but in Close.
+	// A reader that is blocked in RecvMsg returns only after this method has. So Close waits for it, not this method.
 	s.running.Go(func() { read <- c.read() })
 	var writing sync.WaitGroup
 	writing.Go(c.write)
@@ -76,8 +75,7 @@ func (s *Server) CheckStream(stream checkStream) error {
 	case <-s.leaving.Done():
 		err = status.Error(codes.Unavailable, tokenringv1.StoppingMessage)
 	case <-c.stuck:
-		// The writer is stuck in sending until this method returns. Then it takes the remaining results, so
-		// that end can finish.
+		// The writer is blocked in Send until this method returns. It then drains the remaining results, so that c.end can finish.
 		s.running.Go(c.end)
 		return status.Errorf(codes.ResourceExhausted, "answers were not read for %v", s.sendTimeout)
 	}
@@ -152,7 +150,7 @@ func (c *conversation) start(m *batchRequest, client identity.Client, turn fairq
 	return true
 }
 
-// background starts a job at once. It prefers an idle decider, since a new goroutine has to grow its stack.
+// background starts a job at once. It prefers an idle goroutine of the pool, since a new one has to grow its stack.
 func (s *Server) background(job func()) {
 	select {
 	case s.jobs <- job:
@@ -161,7 +159,7 @@ func (s *Server) background(job func()) {
 	}
 }
 
-// runJobs is a decider. It returns when the server is closed.
+// runJobs is the loop of one pooled goroutine. It returns when the server is closed.
 func (s *Server) runJobs() {
 	for {
 		select {
@@ -190,7 +188,7 @@ func (c *conversation) dropExpired(checks []*tokenringv1.CheckRequest) (timely [
 	return timely, expired
 }
 
-// end lets no more messages start, and waits until the writer has the results of all others.
+// end stops accepting messages, and waits until those in progress have passed their results to the writer.
 func (c *conversation) end() {
 	c.mu.Lock()
 	c.ended = true

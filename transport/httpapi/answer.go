@@ -28,8 +28,8 @@ var (
 	headerCacheControl = []byte("Cache-Control")
 )
 
-// limitHeaders adds the headers that describe an answer. docs/api.md explains them. A check that was charged is not to
-// be repeated.
+// limitHeaders adds the headers that describe an answer. docs/api.md explains them. A charge gets no Retry-After, since
+// it has counted even if it is denied.
 func (r *reply) limitHeaders(res *request.Response, charged bool) {
 	a := res.Answer
 	first := firstLimit(res)
@@ -58,7 +58,8 @@ func (r *reply) limitHeaders(res *request.Response, charged bool) {
 	}
 }
 
-// hasFigures is false in shadow mode too: a client that follows the headers would stop.
+// hasFigures reports whether headers should describe this limit. They omit a limit in shadow mode, since a client that
+// obeys them would throttle itself.
 func hasFigures(a *node.Answer) bool { return !a.Unlimited && !a.Degraded && !a.Shadow }
 
 // firstLimit returns the result that has decided. If that is in shadow mode, it returns the tightest one that is enforced.

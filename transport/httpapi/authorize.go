@@ -20,7 +20,7 @@ func (s *Server) authorize(x *exchange) error {
 		x.conn.gateway = true
 	}
 	if err := s.gate.AdmitGateway(x.peer); err != nil {
-		a, _ := s.readAuthorization(x) // it has the limits even after an error
+		a, _ := s.readAuthorization(x) // a.Limits is set even after an error
 		s.gate.RefusedGateway(x.peer, a.Limits, err)
 		return err
 	}
@@ -41,14 +41,15 @@ func (s *Server) authorize(x *exchange) error {
 	if !res.Allowed {
 		x.status = a.denyStatus
 		if x.status != 429 && x.status != 403 {
-			x.mediaType = "text/plain" // errors can have this status too, and generated clients tell them apart by the type
+			x.mediaType = "text/plain" // errors can have this status too, and generated clients tell them apart by Content-Type
 		}
 	}
 	return nil
 }
 
-// decideForGateway decides the checks of a gateway, and sleeps for their wait, since a gateway cannot. A check that
-// cannot wait is decided as one that does not: an error would make gateways fail open after an edit of the limit.
+// decideForGateway decides the checks of a gateway. If they reserve tokens, it delays the response until those are due,
+// since a gateway cannot wait itself. If a limit does not support waiting, max_wait_ms is ignored: an error would make
+// gateways fail open after an edit of the limit.
 func (s *Server) decideForGateway(x *exchange, address string) request.Response {
 	first := &x.checks[0] // all have the same MaxWait
 	if first.MaxWait > 0 && !s.canWait(x.checks) {
@@ -56,7 +57,7 @@ func (s *Server) decideForGateway(x *exchange, address string) request.Response 
 	}
 	var w *waiter
 	if first.MaxWait > 0 && first.DryCost == 0 {
-		// The slot comes first, since a reservation cannot be cancelled.
+		// Acquire the slot for sleeping before reserving tokens, since a reservation cannot be cancelled.
 		if slot, ok := s.sleepers.acquire(first.Key, address); ok {
 			defer s.sleepers.release(slot)
 			w = &waiter{list: &s.sleepers.waiting}
@@ -80,7 +81,7 @@ func (s *Server) decideForGateway(x *exchange, address string) request.Response 
 
 const didNotWait = "a gateway sent max_wait_ms, but its request did not wait"
 
-// canWait reports whether the checks of a gateway's request can get one wait, and logs the reason if not.
+// canWait reports whether the checks of a gateway's request can share one reservation, and logs the reason if not.
 func (s *Server) canWait(checks []node.Check) bool {
 	for i := range checks {
 		switch c := &checks[i]; {

@@ -29,7 +29,7 @@ type authorization struct {
 
 func (s *Server) readAuthorization(x *exchange) (a authorization, err error) {
 	segment, _, appended := strings.Cut(string(x.parameter), "/")
-	// Generated clients encode the separators. What cannot be decoded is no valid name or parameter either.
+	// Generated clients percent-encode the separators. A segment that cannot be decoded fails validation later.
 	if decoded, err := url.PathUnescape(segment); err == nil {
 		segment = decoded
 	}
@@ -43,7 +43,7 @@ func (s *Server) readAuthorization(x *exchange) (a authorization, err error) {
 	}
 	query, _ := url.ParseQuery(string(x.query)) // after an error, query has the parameters that could be read
 	if a.MaxWaitMS == nil && query.Has(maxWaitName) && !sentByClient(x.sent, maxWaitName) {
-		// An error status makes some gateways fail open, and the client may still be the author.
+		// Only log an invalid value. It may still come from the client, and an error status makes some gateways fail open.
 		if err := a.readQueryWait(query.Get(maxWaitName)); err != nil {
 			s.complain("a gateway sent a max_wait_ms that is ignored, so its request did not wait", "error", err)
 		}

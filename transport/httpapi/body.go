@@ -15,18 +15,16 @@ const (
 	// maxKept is the largest body or reply, in bytes, whose buffer is reused. A larger body waits for its
 	// turn to be read.
 	maxKept = 16 << 10
-	// largeBodies is how many larger bodies have their turn at the same time. A turn ends after a second,
-	// even if the body has not arrived, so at most that many begin in a second. A body may take ten seconds,
-	// so slow clients hold 320 MB at most, and delay others by a second.
+	// largeBodies is how many bodies above maxKept have a turn to be read at the same time. A turn expires after a second,
+	// so slow clients delay others by about that long. They can start 32 bodies per second and take ten seconds for each,
+	// so they hold at most 320 MB.
 	largeBodies = 32
 )
 
-// receive reads the body of a request. Its buffer grows with the bytes that arrive, not with the length that
-// was announced. So a client that opens thousands of connections has to send as much as it wants to fill, and
-// large bodies are read in turns.
+// receive reads the body of a request. The buffer grows with the bytes that arrive, not with Content-Length, so a
+// client cannot use more memory than it sends data. Large bodies wait in a fair queue.
 //
-// Requests of gateways need no body. If there is one, it stays unread: fasthttp would add its trailers to the
-// headers, and clients are told apart by headers there.
+// The body of a gateway's request stays unread. fasthttp would add its trailers to the headers, which identify the client.
 func (s *Server) receive(ctx *fasthttp.RequestCtx, x *exchange) error {
 	stream := ctx.RequestBodyStream()
 	if stream == nil || bytes.HasPrefix(x.path, []byte(authorizePath)) {
@@ -65,7 +63,7 @@ func (s *Server) waitForTurn(x *exchange) (err error) {
 	ctx, cancel := context.WithTimeout(s.ctx, s.http.ReadTimeout)
 	defer cancel()
 	if x.bodyTurn, err = s.bodies.Wait(ctx, x.peer, 1); err != nil {
-		return os.ErrDeadlineExceeded // refuse answers that the request did not arrive in time
+		return os.ErrDeadlineExceeded // Server.refuse turns this into a 408
 	}
 	return nil
 }

@@ -98,7 +98,7 @@ type listener struct {
 	running     *sync.WaitGroup
 	stopped     chan struct{}
 	once        sync.Once
-	err         error // of closing
+	err         error // the result of the first Close
 }
 
 // Accept fails only when the listener is closed. After any error, fasthttp would stop accepting connections for good.
@@ -128,31 +128,31 @@ type conn struct {
 	owner   *listener
 	lingers atomic.Bool
 	once    sync.Once
-	err     error // of closing
+	err     error // the result of the first Close
 
-	// fasthttp sets deadlines three times for each request. To tell the system takes longer than deciding a
-	// check, so it is told only when it must be.
-	readBy, armed time.Time // the deadline for reading, and the one that the system has, which may be earlier
-	writeBy       time.Time // the deadline for writing that the system has
+	// fasthttp sets deadlines three times per request. Setting one on the socket takes longer than deciding a check, so
+	// that is done lazily.
+	readBy, armed time.Time // the requested read deadline, and the one set on the socket, which may be earlier
+	writeBy       time.Time // the write deadline set on the socket
 
-	// fasthttp counts the time of the first request from when the connection was opened. Some clients open
-	// connections in advance, so here it counts from the first byte.
+	// fasthttp starts the read timeout of the first request when the connection opens. Some clients open connections in
+	// advance, so here it starts with the first byte.
 	begun bool // the first byte has arrived
-	// claimed is set by the first byte or by dropSilent, whichever comes first, so that no check loses its response.
+	// claimed is set by the first byte or by dropSilent, whichever comes first. So dropSilent never closes a connection
+	// whose request is being served.
 	claimed atomic.Bool
 
-	gateway bool // it has carried a gateway's check of a forwarded request
+	gateway bool // a gateway has used this connection to authorize a forwarded request
 
 	ahead []byte // read by watch, and not yet by fasthttp
 
 	looked      bool // look has set the fields below
 	peer, local netip.Addr
-	certified   bool // the peer has shown a certificate
+	certified   bool // the peer has presented a valid client certificate
 }
 
-// look finds out who is at the other end of the connection. It is called for each request, and does its work
-// for the first one. It cannot do so earlier: a load balancer may name the client in the first bytes, and
-// certificates come after those.
+// look records the addresses and the certificate status of the connection, at its first request. They are not known at
+// Accept, before the PROXY protocol header and the TLS handshake.
 func (c *conn) look() {
 	if c.looked {
 		return
@@ -182,7 +182,7 @@ func (l patientListener) Accept() (net.Conn, error) {
 	return secure.Patient(c), nil
 }
 
-// cut closes a connection at once. Closing it through TLS would first send a message, and wait for that.
+// cut closes a connection at once. It bypasses TLS, whose Close can block while it sends close_notify.
 func (c *conn) cut() {
 	if s, ok := c.Conn.(*tls.Conn); ok {
 		s.NetConn().Close()
@@ -191,8 +191,7 @@ func (c *conn) cut() {
 	c.Conn.Close()
 }
 
-// SetReadDeadline tells the system only if the deadline is earlier than the one it has. Read takes care of
-// the rest.
+// SetReadDeadline updates the socket only if the deadline becomes earlier. Read applies a later deadline when the old one expires.
 func (c *conn) SetReadDeadline(t time.Time) error {
 	c.readBy = t
 	if !c.armed.IsZero() && (t.IsZero() || t.After(c.armed)) {
@@ -202,7 +201,7 @@ func (c *conn) SetReadDeadline(t time.Time) error {
 	return c.Conn.SetReadDeadline(t)
 }
 
-// Read tries again if the system's deadline has passed, but not the one that fasthttp has set.
+// Read retries if the socket's deadline has passed, but not the later one that fasthttp has requested.
 func (c *conn) Read(into []byte) (int, error) {
 	if len(c.ahead) > 0 {
 		return c.readAhead(into), nil
@@ -241,9 +240,9 @@ func (c *conn) readFailed(err error) {
 	}
 }
 
-// freePeerPort is called once the peer has closed the connection. After an orderly close, its port would stay in TIME_WAIT
-// for a minute. Gateways close a connection whenever a client leaves early or their pool is full, so clients could use up
-// their ports, which they take for a dead node. A reset frees the port at once.
+// freePeerPort arranges a TCP reset once the peer has closed the connection, so that the peer's port does not stay in
+// TIME_WAIT for a minute. A gateway closes a connection whenever a client leaves early or its pool is full. Clients
+// could thus exhaust its ephemeral ports, and it would treat this node as down.
 //
 // A connection without a request may be a gateway's too. Other callers get an orderly close, since they may have
 // half-closed the connection while a long response is on its way.
@@ -266,8 +265,8 @@ func resetOnClose(c net.Conn) {
 	}
 }
 
-// SetWriteDeadline does not tell the system of a deadline that is less than a second later than the one it
-// has. So a write may end up to a second early.
+// SetWriteDeadline does not update the socket if the deadline moves later by less than a second. So a write may time
+// out up to a second early.
 func (c *conn) SetWriteDeadline(t time.Time) error {
 	if moved := t.Sub(c.writeBy); moved >= 0 && moved < time.Second {
 		return nil

@@ -9,12 +9,11 @@ import (
 	"github.com/tokenring/tokenring/transport/request"
 )
 
-// maxDepth is how deeply values may be nested that are skipped, since skip calls itself for each level.
+// maxDepth bounds the nesting of skipped values, since skip is recursive.
 const maxDepth = 32
 
-// A decoder reads JSON more strictly than encoding/json. That package accepts fields that are given twice,
-// names in another letter case, and text that is not valid Unicode. Each of these could make two keys out of
-// one, or one out of two.
+// A decoder reads JSON more strictly than encoding/json. That package accepts duplicate fields, names in another letter
+// case, and invalid Unicode. Each of these could split one key into two buckets, or merge two keys into one.
 type decoder struct {
 	data []byte
 	pos  int

@@ -10,24 +10,24 @@ import (
 	"github.com/tokenring/tokenring/transport/request"
 )
 
-// This file delays the response to a gateway until the start time of its reservation, or of one that another request has
-// abandoned. A pause may have begun since that one was granted, and through any node. So a request that is about to use
-// such a borrowed start time first peeks at its buckets, and goes back to its own start time if the key is paused.
+// This file delays the response to a gateway until its reservation starts. A request may also borrow an earlier start
+// time that another request has abandoned. The key may have been paused since, through any node. So the request peeks
+// at its buckets before it uses a borrowed start time, and returns to its own if the key is paused.
 
-// A waiter is the place of one request in the waitlist. It is also its node.Standby: a request that finds the queue of a
-// single rate full can take the place of one that has left.
+// A waiter is one request's entry in the waitlist. It implements node.Standby, so that a request which a single rate
+// denies can take over an abandoned reservation.
 type waiter struct {
 	list   *waitlist.List
 	line   waitlist.Line
 	ticket *waitlist.Ticket // nil unless the request waits
 
-	// The start time of the request's own reservation lies between these two, which are moments apart. They are zero if it
-	// has taken the place of another request.
+	// earliest and latest bracket the start time of the request's own reservation. They are zero if it has none, because
+	// it has taken over that of another request.
 	earliest, latest time.Time
 }
 
-// lineOf returns the line of a request with an answer for each of its limits. Requests share a line only if they name the
-// same limits, since a start time is valid only for the buckets that were charged for it.
+// lineOf returns the waitlist queue for a request, given the answer of each of its limits. Requests share a queue only
+// if they name the same limits, since a start time is valid only for the buckets that were charged for it.
 func lineOf(c *node.Check, answers []node.Answer) waitlist.Line {
 	a := &answers[0]
 	line := waitlist.Line{Limit: a.Limit, Key: a.Key, Cost: c.Cost, Burst: a.Burst, FillTime: a.FillTime}
@@ -49,7 +49,7 @@ func (w *waiter) Claim(c *node.Check, denial *node.Answer) (wait time.Duration, 
 	return max(time.Until(w.ticket.Start()), 0), true
 }
 
-// join enters a decided request in the waitlist if it has a wait, and reports whether it is there.
+// join adds a decided request to the waitlist if it must wait, and reports whether it has a ticket.
 func (w *waiter) join(c *node.Check, wait time.Duration, answers []node.Answer) bool {
 	if w.ticket == nil && wait > 0 {
 		w.line = lineOf(c, answers)
@@ -126,7 +126,7 @@ func (s *Server) pauseLeft(checks []node.Check) (left time.Duration) {
 	peeks := make([]node.Check, len(checks))
 	for i := range checks {
 		c := &checks[i]
-		// Recall keeps the peek out of the metrics, since no client has sent it.
+		// Setting Recall keeps the peek out of the metrics, since no client has sent it.
 		peeks[i] = node.Check{Limit: c.Limit, Key: c.Key, Literal: c.Literal, Plan: c.Plan, Recall: true}
 	}
 	answers := make([]node.Answer, len(peeks))
@@ -143,7 +143,7 @@ func (s *Server) pauseLeft(checks []node.Check) (left time.Duration) {
 	return left
 }
 
-// age makes the times of an answer count from a later moment.
+// age subtracts the elapsed time from the durations in an answer.
 func age(a *node.Answer, by time.Duration) {
 	if a.ResetAfter > 0 {
 		a.ResetAfter = max(a.ResetAfter-by, 0)

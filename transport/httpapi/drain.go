@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// movesPerSecond bounds how many connections a draining node ends that were opened during the drain. A gateway with a fixed list of
-// nodes reconnects to the same one, and a connection per request would use up its ports and the CPU time for TLS.
+// movesPerSecond bounds the rate at which a draining node closes connections that were opened during the drain. A gateway with a
+// fixed list of nodes reconnects to the same one, and a connection per request would exhaust its ports and waste CPU time on TLS.
 const movesPerSecond = 500
 
 // A drain decides which responses of a stopping node end their connection.
@@ -16,7 +16,7 @@ type drain struct {
 
 	mu     sync.Mutex // guards what follows
 	second time.Time  // start of the current second
-	moved  int        // new connections that were ended in it
+	moved  int        // responses on new connections in that second
 }
 
 // Drain makes responses end their connections from now on, while the server keeps accepting new ones. A load balancer diverts only

@@ -13,7 +13,8 @@ type Envoy interface {
 	JSON(ctx context.Context, from identity.Evidence, body []byte) (status int, mediaType string, answer []byte)
 }
 
-// trustsEnvoy uses an optional method, since the interface Envoy is released.
+// trustsEnvoy reports whether Envoy's service trusts the sender. Trusts is optional, since the public interface Envoy
+// cannot gain methods.
 func (s *Server) trustsEnvoy(x *exchange) bool {
 	if service, ok := s.envoy.(interface{ Trusts(identity.Evidence) bool }); ok {
 		return service.Trusts(s.evidenceWithToken(x))
@@ -21,7 +22,7 @@ func (s *Server) trustsEnvoy(x *exchange) bool {
 	return s.trustsCaller(x)
 }
 
-// askEnvoy passes a request on. Its type does not matter, since curl sends another one than JSON.
+// askEnvoy passes a request to Envoy's rate limit service. It ignores Content-Type, since curl -d does not send application/json.
 func (s *Server) askEnvoy(x *exchange) error {
 	if len(x.body) > maxCheckBody {
 		return &request.Error{Code: request.BodyTooLarge, Message: "the body has " + strconv.Itoa(len(x.body)) +
@@ -36,7 +37,7 @@ func (s *Server) askEnvoy(x *exchange) error {
 	return nil
 }
 
-// healthcheck answers like the reference server of Envoy's service: probes of its users compare the text.
+// healthcheck responds like envoyproxy/ratelimit, since existing probes compare the body.
 func (s *Server) healthcheck(x *exchange) error {
 	x.mediaType = "text/plain"
 	if reason := s.notReady(); reason != "" {

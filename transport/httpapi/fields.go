@@ -52,14 +52,14 @@ type fields struct {
 	seen      uint32  // a bit for each field that was given
 	unnamed   bool    // the field limit was given, but is empty, which may be a mistake of the caller
 	inline    *inline // nil until the first inline limit, and then reused
-	lastLimit string  // of an earlier check: see setText
+	lastLimit string  // the limit name of the previous check, kept to avoid an allocation
 }
 
 // inline has the values of an inline limit. It is separate, so that checks of named limits do not pay for clearing it.
 type inline struct {
 	spec    limits.Spec
 	texts   []string // by index in inlineFields
-	numbers []int64  // likewise
+	numbers []int64  // by index in inlineFields
 }
 
 // reset prepares f for the next check.
@@ -148,8 +148,8 @@ func (f *fields) inlineField(i int) (at place) {
 	return at
 }
 
-// check reads one check into f. A mistake in one value is returned as wrong: the other checks of a batch are
-// still answered. err means that the whole body is refused, because it is malformed or has an unknown field.
+// check reads one check into f. The result wrong reports an invalid value, which fails only this check of a batch. err
+// fails the whole body, because it is malformed or has an unknown field.
 func (d *decoder) check(f *fields) (wrong, err error) {
 	f.reset()
 	if d.peek() != '{' {
@@ -186,8 +186,8 @@ func (d *decoder) check(f *fields) (wrong, err error) {
 	return wrong, err
 }
 
-// leaveOut makes a field count as left out if its value is null, which many programs write for a missing
-// value. It undoes what field did for the name.
+// leaveOut marks a field whose value is null as absent, since many programs write null for a missing value. It resets
+// the pointer that the method field has set.
 func (f *fields) leaveOut(bit int) {
 	switch {
 	case bit == keyBit:
@@ -300,8 +300,7 @@ func parseNumbers(name []byte, s string) ([]int64, error) {
 	return numbers, nil
 }
 
-// checks reads a batch. It calls add after each check: wrong is what check returned, and if it is nil, f is
-// the check.
+// checks reads a batch. It decodes each check into f, and then calls add with that check's validation error, or nil.
 func (d *decoder) checks(f *fields, add func(wrong error)) error {
 	seen, count := false, 0
 	err := d.object(func(name []byte) error {

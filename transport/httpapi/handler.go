@@ -34,17 +34,17 @@ type exchange struct {
 	span      *tracing.Span   // nil unless the request is traced
 
 	body         []byte         // belongs to the exchange
-	bodyTurn     fairqueue.Turn // of a large body; others may wait for its end
+	bodyTurn     fairqueue.Turn // held while a large body is read and handled
 	peer         netip.Addr
 	local        netip.Addr        // this end of the connection
-	certified    bool              // the peer has shown a certificate
+	certified    bool              // the peer has presented a valid client certificate
 	forwardedFor []string          // values of the header in which proxies name the client
 	passed       bool              // the request came through a proxy that did not set that header
-	sent         admission.Headers // belong to fasthttp
+	sent         admission.Headers // the request headers; owned by fasthttp
 
 	reply
 
-	recorded int // refused checks
+	recorded int // how many refused checks of this request were recorded
 	fields   fields
 	checks   []node.Check
 	answers  []node.Answer
@@ -232,7 +232,8 @@ func (x *exchange) evidence() identity.Evidence {
 	return identity.Evidence{Peer: x.peer, Local: x.local, ForwardedFor: x.forwardedFor, Passed: x.passed, Certified: x.certified}
 }
 
-// evidenceWithToken is for all senders but gateways, whose Authorization header belongs to their client.
+// evidenceWithToken adds the Authorization header to the evidence. Do not use it for gateways, which forward that
+// header from their client.
 func (s *Server) evidenceWithToken(x *exchange) identity.Evidence {
 	e := x.evidence()
 	if s.identity.WantsTokens() {
@@ -250,7 +251,7 @@ func (s *Server) admit(x *exchange) (identity.Client, error) {
 	return client, err
 }
 
-// refused reports the error of a check, which a permission or a client certificate may have prevented. check may be nil.
+// refused records a failed check if a missing permission or client certificate may be the cause. check may be nil.
 func (s *Server) refused(x *exchange, check *request.Request, err error) {
 	e := s.evidenceWithToken(x)
 	if x.recorded < admission.MaxRecorded && s.gate.Refused("HTTP", e, check, err) {
@@ -261,7 +262,8 @@ func (s *Server) refused(x *exchange, check *request.Request, err error) {
 	}
 }
 
-// refusedBatch is refused for a batch whose sender is not admitted. Such a sender must not cause more work than with a single check.
+// refusedBatch records the checks of a batch from an unauthorized sender. It does not decode a large body, so that such
+// a sender causes no more work than with a single check.
 func (s *Server) refusedBatch(x *exchange, refusal error) {
 	if len(x.body) > maxCheckBody {
 		s.refused(x, nil, refusal)

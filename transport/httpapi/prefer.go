@@ -84,8 +84,8 @@ func appendFillTimes(b []byte, results []node.Answer) []byte {
 
 var headerHint = []byte("X-RateLimit-Hint")
 
-// addHint points out a check that names no limit and has the name of one as its key. A caller cannot find that out by
-// a second check, since checks of undefined limits raise an alert.
+// addHint sets X-RateLimit-Hint if a check has no limit and its key is the name of one, which suggests mixed-up
+// arguments. A client cannot test for that itself, since checks of undefined limits raise an alert.
 func (s *Server) addHint(x *exchange) {
 	f := &x.fields
 	if f.Limit != "" || f.Limits != nil || f.Key == nil || s.defined == nil || !x.prefers(preferHints) {
@@ -102,8 +102,8 @@ type refunder interface {
 	Refund(ctx context.Context, checks []node.Check, answers []node.Answer)
 }
 
-// releaseAbandoned undoes a check with a lease that its caller has stopped waiting for, as after a stall of this node. Nobody else
-// could. The error keeps a caller that still reads from using the slot and the tokens.
+// releaseAbandoned releases the slot and refunds the tokens of a check whose caller has disconnected, as after a stall of this node.
+// Nobody else knows the lease. It returns an error, so that a caller which has only half-closed the connection does not proceed.
 func (s *Server) releaseAbandoned(x *exchange, lease string) error {
 	if lease == "" || !x.isAbandoned(preferRelease) {
 		return nil

@@ -48,7 +48,7 @@ const maxHeader = 16 << 10
 // Config says how a Server is built. Zero values stand for the defaults.
 type Config struct {
 	Limiter  request.Limiter
-	Leases   request.Leaser     // nil if there are none
+	Leases   request.Leaser     // nil if leases are not supported
 	Identity *identity.Resolver // finds out who a client is; nil trusts no client and no proxy
 	// Identify returns the header by which the clients of a limit are told apart when a gateway asks, or ""
 	// if their IP address is the key. If nil, the address always is.
@@ -175,8 +175,7 @@ func New(c Config) *Server {
 		ReadBufferSize:     maxHeader,
 		MaxRequestBodySize: maxChecksBody,
 		StreamRequestBody:  true,
-		// fasthttp would answer 503 beyond this bound, so it is out of reach. The listener bounds
-		// connections: see package connlimit.
+		// Effectively unlimited, since fasthttp responds with 503 beyond it. The listener bounds connections: see package connlimit.
 		Concurrency:                  math.MaxInt32,
 		CloseOnShutdown:              true,
 		DisablePreParseMultipartForm: true,
@@ -246,7 +245,7 @@ func (s *Server) serve(ctx *fasthttp.RequestCtx) {
 	} else {
 		s.handle(x)
 		x.write(ctx)
-		// Close wakes sleepers before fasthttp knows that it has to end their connections.
+		// Close wakes delayed requests before it shuts fasthttp down, so their connections must be closed here.
 		if s.sleepers.isClosing() || s.drain.ends(ctx.ConnTime()) {
 			ctx.SetConnectionClose()
 		}
@@ -278,7 +277,7 @@ func (x *exchange) release(ctx *fasthttp.RequestCtx) {
 // read fills x with the parts of a request that the handlers use, except for the body.
 func (x *exchange) read(ctx *fasthttp.RequestCtx, who *identity.Resolver) {
 	h := &ctx.Request.Header
-	// The path counts as it was sent, and is not normalized: gateways in front compare it as it is, too.
+	// The path is not normalized, since the gateways in front also match it as it was sent.
 	x.method = h.Method()
 	x.path = ctx.URI().PathOriginal()
 	x.query = ctx.URI().QueryString()

@@ -13,7 +13,7 @@ import (
 // DefaultMaxSleepers is the default of Config.MaxSleepers.
 const DefaultMaxSleepers = 5000
 
-// longestSleepOnClose bounds how long sleepers delay Close.
+// longestSleepOnClose bounds how long Close waits for delayed requests.
 const longestSleepOnClose = 3 * time.Second
 
 // sleepers bounds the requests of gateways that wait in this node. Each holds a connection and two goroutines.
@@ -32,7 +32,7 @@ type sleepers struct {
 	held map[string]int // slots by key or address; no count is 0
 }
 
-// A slot names the key and the address that it counts for. Unused entries are "".
+// A slot is held by one delayed request. It has the key and the address whose share it counts towards, or "" for none.
 type slot [2]string
 
 func newSleepers(most int, metrics prometheus.Registerer) *sleepers {
@@ -83,7 +83,7 @@ func (s *sleepers) release(taken slot) {
 	s.count(taken, -1)
 }
 
-// count needs mu.
+// count adds change to the total, and to the counts of the slot's key and address. The caller holds s.mu.
 func (s *sleepers) count(of slot, change int) {
 	s.used += change
 	for _, holder := range of {
@@ -94,7 +94,8 @@ func (s *sleepers) count(of slot, change int) {
 	}
 }
 
-// sleep ends a ticket, and reports whether it has become due. It returns early if gone is closed, or if the server closes too soon.
+// sleep waits until the ticket is due, uses it and returns true. It abandons the ticket if gone is closed, or if the
+// server will close before the ticket is due.
 func (s *sleepers) sleep(ticket *waitlist.Ticket, gone <-chan struct{}) bool {
 	s.asleep.Inc()
 	defer s.asleep.Dec()

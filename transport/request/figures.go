@@ -39,7 +39,7 @@ func MoreAfter(a *node.Answer, f Figures) time.Duration {
 	switch {
 	case a.Paused && a.Kind == node.Quota && a.Used < a.Burst:
 		return a.LockedFor
-	case a.Kind == node.Quota, a.Kind == node.Window: // the figures do not say when the oldest hit expires
+	case a.Kind == node.Quota, a.Kind == node.Window: // for a window, the answer does not say when the oldest hit expires
 		return f.ResetAfter
 	case a.Kind == node.Concurrent:
 		return bucket.Never

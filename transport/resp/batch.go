@@ -10,7 +10,7 @@ import (
 // A batch has the checks of commands that follow each other, until they are decided together. Batches come from a pool,
 // so that idle connections need no memory for them.
 type batch struct {
-	client   identity.Client // as admitted for these commands; an AUTH behind them does not change it
+	client   identity.Client // the identity when these commands arrived; a later AUTH does not change it
 	checks   []node.Check
 	answers  []node.Answer
 	commands []waiting
@@ -24,13 +24,13 @@ type waiting struct {
 	form   form
 }
 
-// A form writes the answer to a command from the answers to its checks, none of which has an error.
+// A form encodes the reply to a command from the results of its checks, none of which has an error.
 type form func(*reply, []node.Answer)
 
 const (
-	// maxBatch is the number of checks from which a batch is decided at once. So many fit into a message to another node.
+	// maxBatch is the number of checks at which a batch is flushed. That many fit into one message to another node.
 	maxBatch = 512
-	// checkBytes is how much room a check takes in the queue, which counts in bytes of a batch over HTTP.
+	// checkBytes is the weight of one check in the fair queue, whose unit is bytes of an HTTP batch.
 	checkBytes = 40
 )
 
@@ -47,7 +47,7 @@ func (c *conn) ask(f form, checks ...node.Check) {
 	}
 }
 
-// reply returns where to write the answer to a command without checks. It answers the commands before that one first.
+// reply returns the output buffer for a command without checks. It first decides the pending batch, so that replies stay in order.
 func (c *conn) reply() *reply {
 	c.decide()
 	return &c.out

@@ -15,19 +15,19 @@ import (
 type caller struct {
 	identity.Client
 	known    bool  // Client and refusal are up to date
-	refusal  error // why it may not ask; nil if it may
+	refusal  error // why the client is not authorized, or nil
 	evidence identity.Evidence
 }
 
 var errNoAuth = errors.New("NOAUTH Authentication required: expected a token from the file of --tokens as the password")
 
-// admit returns an error if the client may not ask.
+// admit returns an error if the client is not authorized to use the port.
 func (c *conn) admit() error {
 	who := &c.caller
 	if who.known {
 		return who.refusal
 	}
-	if !who.evidence.Peer.IsValid() { // not known earlier: a load balancer may name the client in the first bytes
+	if !who.evidence.Peer.IsValid() { // not known at Accept, before the PROXY protocol header
 		who.evidence = identity.Evidence{Peer: identity.Peer(c.net.RemoteAddr()), Local: identity.Peer(c.net.LocalAddr())}
 		if t, ok := c.net.(*tls.Conn); ok {
 			who.evidence.Certified = secure.Known(t.ConnectionState())
@@ -47,7 +47,7 @@ func (c *conn) admit() error {
 	return who.refusal
 }
 
-// admitKeys returns an error if the client may not name keys. It is that of the other ports.
+// admitKeys returns an error if the client may not choose keys. The message is the same as over HTTP and gRPC.
 func (c *conn) admitKeys() error {
 	if err := c.admit(); err != nil {
 		return err
@@ -62,7 +62,7 @@ func (c *conn) admitKeys() error {
 	return err
 }
 
-// admitCheck is admitKeys for a command that names keys. It reports a refusal, which a client certificate may have prevented.
+// admitCheck is admitKeys, but also reports a refusal to the monitors of refused callers and of TLS handshakes.
 func (c *conn) admitCheck() error {
 	err := c.admitKeys()
 	if err != nil {
@@ -83,13 +83,13 @@ func auth(c *conn, cmd command) error {
 	return c.say(okay)
 }
 
-// authenticate gives the connection a token. After an error it has the one that it had before.
+// authenticate sets the token of the connection. After an error, the previous token stays.
 func (c *conn) authenticate(token []byte) error {
 	before := c.authorization
 	c.authorization, c.caller.known = "Bearer "+string(token), false
 	err := c.admit()
 	if err != nil {
-		c.refused(err) // a client with a wrong password gets no further
+		c.refused(err) // record it now, since such a client never sends a check
 		c.authorization, c.caller.known = before, false
 	}
 	return err

@@ -26,7 +26,7 @@ func throttle(c *conn, cmd command) (err error) {
 	if err != nil {
 		return err
 	}
-	// All quantities beyond the size of the bucket have the same answer.
+	// Clamping is safe, since all quantities beyond the size of the bucket get the same reply.
 	quantity := min(max(numbers[3], -bucket.MaxCost), bucket.MaxCost)
 	if quantity != numbers[3] && limit.Burst() >= bucket.MaxCost {
 		return fmt.Errorf("ERR quantity is %d: expected -%d to %[2]d", numbers[3], bucket.MaxCost)
@@ -43,10 +43,10 @@ func integer(name string, arg []byte) (int64, error) {
 	return n, nil
 }
 
-// rateOf returns the limit of a CL.THROTTLE. One token comes back in a whole number of nanoseconds, as with redis-cell.
-// Buckets decide such limits by time, so the figures may change from check to check: see bucket.Take.Replace.
+// rateOf returns the limit of a CL.THROTTLE. As in redis-cell, the interval per token is a whole number of nanoseconds.
+// The bucket keeps its time until full, so each check may send different parameters: see bucket.Take.Replace.
 func rateOf(maxBurst, count, period int64) (bucket.Limit, error) {
-	const longest = 70 * 365 * 24 * time.Hour // in which a bucket fills
+	const longest = 70 * 365 * 24 * time.Hour // longest time to refill a bucket
 	switch most := int64(longest / time.Second); {
 	case count == 0 || period == 0:
 		return bucket.Limit{}, errors.New("ERR zero rates are not supported: expected a count and a period of 1 or more")
@@ -59,7 +59,7 @@ func rateOf(maxBurst, count, period int64) (bucket.Limit, error) {
 	if most := int64(longest/each) - 1; maxBurst < 0 || maxBurst > most {
 		return bucket.Limit{}, fmt.Errorf("ERR max_burst is %d: expected 0 to %d at this rate", maxBurst, most)
 	}
-	limit, _ := bucket.NewLimit(1, each, maxBurst+1) // cannot fail: a limit holds 73 years
+	limit, _ := bucket.NewLimit(1, each, maxBurst+1) // cannot fail: NewLimit allows a refill time of 73 years
 	return limit, nil
 }
 
@@ -87,7 +87,7 @@ func checkLimit(c *conn, cmd command) error {
 	return nil
 }
 
-// asThrottle drops what is less than a millisecond before times are rounded up, as redis-cell does.
+// asThrottle writes the reply to CL.THROTTLE. Like redis-cell, it truncates times to milliseconds before rounding them up to seconds.
 func asThrottle(r *reply, answers []node.Answer) {
 	a := &answers[0]
 	if a.RetryAfter != bucket.Never {
@@ -118,7 +118,7 @@ func (r *reply) figures(a *node.Answer) {
 func release(c *conn, cmd command) error { return c.useLease(bucket.OpRelease, cmd[1]) }
 func renew(c *conn, cmd command) error   { return c.useLease(bucket.OpRenew, cmd[1]) }
 
-// useLease ends or renews a lease. It answers 1, or 0 if the lease has run out.
+// useLease releases or renews a lease. It replies 1, or 0 if the lease has expired.
 func (c *conn) useLease(op bucket.Op, lease []byte) error {
 	r := c.reply() // the checks before this command are decided first
 	switch err := c.server.gate.Lease(c.server.ctx, op, string(lease)); {

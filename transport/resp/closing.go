@@ -10,16 +10,16 @@ import (
 // sent. So a closing server ends a connection with its next reply. Pools test a connection before they use it, and open another.
 
 const (
-	// lastCommand is how long a closing server waits for that command, or for the rest of a command or a transaction.
+	// lastCommand is how long a closing server waits for a client's next command, or for the rest of a command or a transaction.
 	lastCommand = 500 * time.Millisecond
-	// pipelineGap is the pause after a whole command from which a pipeline counts as complete.
+	// pipelineGap is the idle time after a complete command at which a pipeline is assumed to have ended.
 	pipelineGap = 20 * time.Millisecond
-	// lastPipeline bounds the time for a client that never pauses.
+	// lastPipeline bounds how long a closing server serves a client that keeps sending.
 	lastPipeline = 2 * time.Second
 )
 
-// finish carries out the rest of a pipeline or a transaction, and then no further command. A client that got only some of its
-// replies would repeat all commands, and pay twice.
+// finish executes the rest of a pipeline or a transaction, and then no further command. A client that got only some of
+// its replies would retry all commands, and be charged twice.
 func (c *conn) finish() {
 	for end := time.Now().Add(lastPipeline); !c.ended && time.Now().Before(end); {
 		patience := pipelineGap
@@ -36,7 +36,8 @@ func (c *conn) finish() {
 	c.ended = true
 }
 
-// sendLast writes the last replies and the end of the connection in one segment, so that no client sees only the first.
+// sendLast sends the last replies and the FIN in one TCP segment, so that a client cannot read the replies and then
+// reuse the connection.
 func (c *conn) sendLast(socket net.Conn) {
 	tcp := tcpOf(socket)
 	if tcp == nil {

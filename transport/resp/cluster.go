@@ -31,8 +31,8 @@ func cluster(c *conn, cmd command) error {
 	return unknownSubcommand(cmd, clusterUsage)
 }
 
-// encodedMap returns this client's reply to CLUSTER SLOTS, SHARDS or NODES, which must not be modified. It names the owners
-// if keys are placed by slot. That takes thousands of ranges, so a client that may not send keys does not get them.
+// encodedMap returns this client's reply to CLUSTER SLOTS, SHARDS or NODES, which must not be modified. If keys are placed by
+// hash slot, it maps each slot to its owner. That map has thousands of ranges, so untrusted clients get an even split instead.
 func (c *conn) encodedMap(subcommand string) []byte {
 	s := c.server
 	r := mapRequest{subcommand, c.out.resp3, c.reachableNodes()}

@@ -18,7 +18,7 @@ type handler struct {
 	firstKey, lastKey int
 	writes            bool // it changes a bucket
 	open              bool // it needs no token
-	atOnce            bool // it does not wait for EXEC
+	atOnce            bool // it runs immediately even inside MULTI
 }
 
 // handlers has all commands by their names in capitals. init fills it, since some commands refer to it.
@@ -106,10 +106,10 @@ func (c *conn) say(v any) error {
 	return nil
 }
 
-// accept is for commands that clients send by themselves, and that change nothing here.
+// accept replies OK to commands that client libraries send automatically, and that have no effect here.
 func accept(c *conn, _ command) error { return c.say(okay) }
 
-// unknown returns the error for a command that does not exist. Clients compare how it begins.
+// unknown returns the error for a command that does not exist. It begins as in Redis, since clients match the prefix.
 func unknown(cmd command) error {
 	text := "ERR unknown command '" + short(cmd[0]) + "', with args beginning with: "
 	for _, arg := range cmd[1:min(len(cmd), 4)] {

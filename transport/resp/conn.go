@@ -39,7 +39,7 @@ type conn struct {
 	options checkOptions // memory for a TOKENRING.CHECK, whose request points into it
 	out     reply
 	since   time.Time // when the wait for the next command began, or its first byte came
-	writeBy time.Time // the deadline for writing that the system has
+	writeBy time.Time // the write deadline set on the socket
 	spoke   bool      // a whole command has arrived
 	ended   bool      // no further command is carried out
 }
@@ -54,7 +54,7 @@ func (s *Server) serve(socket net.Conn, id int64) {
 	defer context.AfterFunc(s.ctx, func() { _ = socket.Close() })()
 	defer context.AfterFunc(s.serving, func() { _ = socket.SetReadDeadline(time.Now().Add(lastCommand)) })()
 	defer c.net.Close()
-	defer s.gate.Recover(func(e *request.Error) { // later responses would not match their commands, so none follows
+	defer s.gate.Recover(func(e *request.Error) { // the connection then closes, since later replies would not match their commands
 		c.out.fail(coded(e))
 		c.send()
 	})
@@ -131,8 +131,8 @@ func (c *conn) end(err error) {
 	c.ended = true
 }
 
-// receive waits for more bytes from the client. To set a deadline takes longer than deciding a check, so it is not
-// done for each command: reading wakes up at least once in readTimeout, and only then looks at the client's time.
+// receive waits for more bytes from the client. Setting a deadline takes longer than deciding a check, so it is not
+// done per command. Instead, the read times out at least every readTimeout, and waitOn then checks the real deadline.
 func (c *conn) receive() error {
 	if c.since.IsZero() {
 		c.since = time.Now()
@@ -158,7 +158,7 @@ func (c *conn) receive() error {
 	}
 }
 
-// waitOn sets the next deadline for reading, or returns an error if the client's time is over.
+// waitOn sets the next read deadline, or returns an error if the client has timed out.
 func (c *conn) waitOn() error {
 	left := readTimeout - time.Since(c.since)
 	if c.spoke && len(c.in) == 0 {

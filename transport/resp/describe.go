@@ -9,14 +9,14 @@ import (
 	"strings"
 )
 
-// redisVersion is the release of Redis whose answers these are. Clients choose their commands by it.
+// redisVersion is the Redis version that the server reports. Clients choose their commands by it.
 const redisVersion = "7.4.0"
 
 // sections has what clients look for in INFO before they send anything else.
 //
-// A node serves both kinds of clients. The mode is standalone, as in HELLO, since clients that detect the mode would
-// otherwise refuse SELECT. Clients that are configured for a cluster ask for cluster_enabled. A node never says that it is
-// loading: it answers checks also while it joins or leaves.
+// A node serves both standalone and cluster clients. The mode is standalone, as in HELLO, since clients that detect the
+// mode would otherwise refuse SELECT. Clients that are configured for a cluster check cluster_enabled. loading is
+// always 0, since a node also serves checks while it joins or leaves.
 var sections = []struct{ name, fields string }{
 	{"Server", "redis_version:" + redisVersion + "\r\nredis_mode:standalone\r\nserver_name:tokenring\r\n"},
 	{"Persistence", "loading:0\r\n"},
@@ -41,8 +41,8 @@ func info(c *conn, cmd command) error {
 
 const configUsage = "GET parameter [parameter ...]"
 
-// getConfig knows one parameter. StackExchange.Redis takes a server that answers CLUSTER NODES for a cluster, unless it has
-// several databases. As in Redis, a parameter may be a pattern, and an unknown one is left out.
+// getConfig implements CONFIG GET, only for "databases". StackExchange.Redis treats a server that answers CLUSTER NODES as a
+// cluster, unless it has several databases. As in Redis, a parameter may be a pattern, and an unknown one is left out.
 func getConfig(c *conn, cmd command) error {
 	if keyword(cmd[1]) != "GET" || len(cmd) < 3 {
 		return unknownSubcommand(cmd, configUsage)
@@ -55,7 +55,7 @@ func getConfig(c *conn, cmd command) error {
 	return c.say(pairs{})
 }
 
-// listCommands tells clients which commands there are, and where their keys stand.
+// listCommands implements COMMAND, which lists the commands and the positions of their keys.
 func listCommands(c *conn, cmd command) error {
 	sub := "INFO"
 	if len(cmd) > 1 {
@@ -75,7 +75,7 @@ func listCommands(c *conn, cmd command) error {
 		return c.say(len(handlers))
 	case sub == "GETKEYS" && len(cmd) > 2:
 		return listKeys(c, cmd[2:])
-	default: // also DOCS, without which redis-cli goes on
+	default: // includes DOCS; redis-cli tolerates the error
 		return unknownSubcommand(cmd, "[COUNT | INFO name ... | GETKEYS command ...]")
 	}
 	return c.say(all)

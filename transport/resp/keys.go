@@ -15,8 +15,8 @@ import (
 	"github.com/tokenring/tokenring/transport/request"
 )
 
-// databases are the names under which the buckets of CL.THROTTLE are kept, by the number that SELECT takes. With their
-// spaces they are no names of limits. They are stored and sent to other nodes, so they must not change.
+// databases are the bucket names of CL.THROTTLE, by database number. They contain spaces, so they cannot collide with
+// limit names. They are stored and sent to other nodes, so they must not change.
 var databases, databasesBySlot = databaseNames("redis "), databaseNames(ring.SlotPrefix)
 
 func databaseNames(prefix string) (names [16]string) {
@@ -39,13 +39,14 @@ func (c *conn) checkOf(key []byte, limit bucket.Limit, cost int64) node.Check {
 	text := string(key)
 	check := node.Check{Inline: true, Bucket: c.databaseName(), Key: cmp.Or(bucket.KeyOf(text), emptyKey), Rule: limit, Cost: cost}
 	if check.Key != text && c.server.config.Owners != nil {
-		// A digest has another slot than the key by which the client has chosen the node.
+		// The key was replaced with a digest. Add a hash tag, so that it stays in the slot by which the client has chosen the node.
 		check.Key = "{" + strconv.FormatUint(uint64(hashTags()[ring.Slot(text)]), 36) + "}" + check.Key
 	}
 	return check
 }
 
-// hashTags returns for each slot the least positive number whose digits in base 36 have that slot. Stored keys contain them.
+// hashTags returns a Redis hash tag for each slot: the smallest positive number whose base-36 form hashes to that slot.
+// Stored keys contain the tags, so they must not change.
 var hashTags = sync.OnceValue(func() []uint32 {
 	tags := make([]uint32, ring.Slots)
 	for n, missing := uint32(1), ring.Slots; missing > 0; n++ {
@@ -64,14 +65,14 @@ func (c *conn) databaseName() string {
 	return databases[c.database]
 }
 
-// anyRate is the limit of checks that look at a bucket or fill it. The time until a bucket is full is the same by all
-// rates. A key exists for that time, as with redis-cell.
+// anyRate is a placeholder limit for TTL, EXISTS and DEL. The time until a bucket is full does not depend on the rate
+// in the check. As in redis-cell, a key exists for that time.
 var anyRate, _ = bucket.NewLimit(1, time.Second, 1)
 
 var errUnreachable = errors.New("TRYAGAIN the node that decides for this key has not answered in time")
 
-// fromHolder returns a form that answers with a number, or with an error if a failure policy has answered, since that
-// knows nothing of the bucket.
+// fromHolder returns a form that replies with a number. If the key's owner has not responded, it replies TRYAGAIN,
+// since a failure policy does not know the bucket.
 func fromHolder(number func([]node.Answer) int64) form {
 	return func(r *reply, answers []node.Answer) {
 		if slices.ContainsFunc(answers, func(a node.Answer) bool { return a.Degraded }) {
@@ -82,7 +83,7 @@ func fromHolder(number func([]node.Answer) int64) form {
 	}
 }
 
-// timeToLive returns the command that says in this unit when a bucket is full: TTL or PTTL.
+// timeToLive returns the handler for TTL or PTTL, which replies with the time until the bucket is full, in this unit.
 func timeToLive(unit time.Duration) func(*conn, command) error {
 	const missing = -2
 	f := fromHolder(func(a []node.Answer) int64 { return cmp.Or(request.InUnits(a[0].ResetAfter, unit), missing) })
@@ -92,7 +93,7 @@ func timeToLive(unit time.Duration) func(*conn, command) error {
 	}
 }
 
-// countUsed answers how many checks have left a bucket that is not full.
+// countUsed replies with the number of answers whose bucket is not full, which is the number of keys that exist.
 var countUsed = fromHolder(func(answers []node.Answer) (n int64) {
 	for i := range answers {
 		if answers[i].ResetAfter > 0 {

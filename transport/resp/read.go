@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Bounds of one command. Its size is that of a check over HTTP.
+// Bounds of one command. The size limit is the same as for the body of /v1/check.
 const (
 	maxWords   = 1024
 	maxCommand = 64 << 10 // bytes
@@ -44,7 +44,7 @@ func parse(data []byte, into command) (c command, length int, err error) {
 	return c, length, err
 }
 
-// parseArray reads a command as client libraries send it: the number of words, and each word behind its size.
+// parseArray reads a command as client libraries send it: a RESP array of bulk strings.
 func parseArray(data []byte, c command) (command, int, error) {
 	count, at, ok := parseNumber(data)
 	if !ok || count > maxWords {
@@ -73,7 +73,7 @@ func parseArray(data []byte, c command) (command, int, error) {
 	return c, at, nil
 }
 
-// parseNumber reads a line with a number behind its first byte. Number and length are 0 if the line is not whole.
+// parseNumber reads a header line such as *3 or $5. n and length are 0 if the line is incomplete.
 func parseNumber(data []byte) (n, length int, ok bool) {
 	const longest = 24 // bytes
 	end := bytes.IndexByte(data[:min(len(data), longest)], '\n')
@@ -116,7 +116,8 @@ func parseInline(data []byte, c command) (command, int, error) {
 	return c, len(line) + 1, nil
 }
 
-// nextWord reads one word and returns its length in the line, or 0 if a quote is not closed or is followed by more.
+// nextWord reads one word and returns its length in the line. The length is 0 if a quote is not closed, or if no space
+// separates it from further text.
 func nextWord(line []byte) (word []byte, n int) {
 	n = bytes.IndexAny(line, spaces+`"'`)
 	if n < 0 {
@@ -136,8 +137,8 @@ func nextWord(line []byte) (word []byte, n int) {
 	return word, n + 1
 }
 
-// unescape returns the first byte of a text in quotes, and with how many it is written. As in Redis, "..." may have
-// escapes such as \n and \x41, and '...' only \'.
+// unescape decodes the first byte of quoted text, and returns its encoded size. As in Redis, "..." may have escapes
+// such as \n and \x41, and '...' only \'.
 func unescape(text []byte, quote byte) (b byte, size int) {
 	if text[0] != '\\' || len(text) == 1 || (quote == '\'' && text[1] != '\'') {
 		return text[0], 1

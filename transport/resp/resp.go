@@ -42,8 +42,8 @@ type Config struct {
 	Others   func() []Node    // returns the other nodes, for clients of Redis Cluster; nil if there are none
 	Queue    *fairqueue.Queue // where large batches wait for their turn; may be nil
 	TLS      *tls.Config      // nil is plain text
-	// Advertise is host:port of a load balancer. If it is set, clients of Redis Cluster get it in place of all nodes, or with Owners
-	// only in place of this one.
+	// Advertise is host:port of a load balancer. If it is set, Redis Cluster clients get it as the only node. If Owners is
+	// set too, it replaces only the address of this node.
 	Advertise string
 	// Owners returns the id of each partition's owner, or "". If it is set, the keys of CL.THROTTLE are placed by their hash slot,
 	// and Redis Cluster clients are told the owners. Set it on all nodes or on none, or a key has two buckets.

@@ -40,7 +40,7 @@ func hello(c *conn, cmd command) (err error) {
 	if err == nil {
 		err = c.admit()
 		if err != nil {
-			c.refused(err) // a RESP3 client without a password gets no further
+			c.refused(err) // record it now, since a RESP3 client gives up after a failed HELLO
 		}
 	}
 	if err != nil {
@@ -70,7 +70,7 @@ func ping(c *conn, cmd command) error {
 	return c.say(string(cmd[1]))
 }
 
-// selectDatabase gives the client the buckets of another database. Many users have a number in their URL.
+// selectDatabase implements SELECT, since many Redis URLs have a database number. Each database has its own buckets.
 func selectDatabase(c *conn, cmd command) error {
 	n, err := strconv.Atoi(string(cmd[1]))
 	if err != nil || n < 0 || n >= len(databases) {
@@ -82,7 +82,7 @@ func selectDatabase(c *conn, cmd command) error {
 
 const clientUsage = "SETNAME name | GETNAME | ID | SETINFO name value | NO-EVICT on | NO-TOUCH on | TRACKING ON OPTIN"
 
-// client answers what clients tell and ask about themselves.
+// client implements the subcommands of CLIENT that libraries send.
 func client(c *conn, cmd command) error {
 	switch sub, n := keyword(cmd[1]), len(cmd)-2; {
 	case sub == "SETNAME" && n == 1:

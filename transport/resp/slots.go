@@ -47,8 +47,8 @@ type slotMap struct {
 	ranges []slotRange // by slot
 }
 
-// slotMap returns the map for a client that can reach these nodes. It names the owners, or only spreads the load if owners
-// is nil.
+// slotMap returns the map for a client that can reach these nodes. It assigns each slot to its owner, or splits the
+// slots evenly if owners is nil.
 func (s *Server) slotMap(nodes []Node, owners []string) slotMap {
 	m, byNode := s.shardsOf(nodes)
 	for i, byDefault := range m.shards {
@@ -94,8 +94,8 @@ func (s *Server) shardsOf(nodes []Node) (m slotMap, byNode map[string]*shard) {
 	return m, byNode
 }
 
-// reachableNodes returns the nodes that the client can use, this one first. Unless it advertises an address, this one has the
-// address at which the client has reached it. A client that came over loopback stays there, since other addresses may not trust it.
+// reachableNodes returns the nodes that the client can use, this node first. Without Config.Advertise, this node has the address
+// that the client has dialed. A loopback client then gets only loopback addresses, since it may not be trusted on others.
 func (c *conn) reachableNodes() []Node {
 	config := &c.server.config
 	self := Node{ID: config.ID}

@@ -15,7 +15,7 @@ const maxCachedMaps = 8
 // Nothing has to invalidate it: each request is compared with everything that a cached reply was built from.
 type mapCache struct {
 	mu      sync.Mutex  // guards the rest, and is held while a reply is built, so that concurrent clients build it once
-	owners  []string    // that all replies were built from
+	owners  []string    // the partition owners from which the cached replies were built
 	replies []cachedMap // oldest first
 }
 

@@ -5,8 +5,8 @@ import (
 	"fmt"
 )
 
-// maxTransaction bounds the commands between MULTI and EXEC, in bytes. It is the size of a batch over HTTP. A client that
-// is not trusted can make no checks, and gets the room of one command.
+// maxTransaction bounds the commands between MULTI and EXEC, in bytes, like the body of an HTTP batch. An untrusted
+// client cannot send checks, so its bound is maxCommand.
 const maxTransaction = 1 << 20
 
 // A transaction has the commands between MULTI and EXEC. Some clients put these around every pipeline. The commands

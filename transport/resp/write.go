@@ -19,7 +19,7 @@ type (
 	status   string // a short text such as OK
 	verbatim string // several lines, which redis-cli prints as they are
 	list     []any
-	pairs    []any // names and values by turns: a map in version 3, and a list in version 2
+	pairs    []any // alternating names and values: a map in RESP3, and an array in RESP2
 )
 
 const okay = status("OK")
@@ -68,7 +68,7 @@ func (r *reply) values(all []any) {
 
 func (r *reply) int(n int64) { r.number(':', n) }
 
-// array begins a list of so many values, which follow.
+// array writes the header of an array of n values.
 func (r *reply) array(n int) { r.number('*', int64(n)) }
 
 // fail writes an error, whose text begins with a code in capitals. It may quote the client, so line ends are replaced.
@@ -89,7 +89,7 @@ func (r *reply) sized(sign byte, text string) {
 	r.line("", text)
 }
 
-// coded puts the code that Redis clients know in front of an error of another package.
+// coded prefixes an error with its Redis error code, ERR or NOPERM.
 func coded(err error) error {
 	code := "ERR"
 	if request.AsError(err).Code == request.PermissionDenied {

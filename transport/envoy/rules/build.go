@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	maxLevels = 32       // of descriptors in one another; Envoy Gateway writes up to about 20
-	maxPaths  = 64 << 20 // bytes in the paths of one source; a long key is in the path of each rule below it
+	maxLevels = 32       // nesting depth of descriptors; Envoy Gateway writes up to about 20
+	maxPaths  = 64 << 20 // total bytes of Rule.Path per source; a long key repeats in every rule below it
 )
 
 // New returns the rules of these domains. Two of them may have the same name only if merge is set. The error is a
@@ -30,7 +30,7 @@ func New(domains []*Domain, merge bool) (*Set, error) {
 			s.order = append(s.order, b.to)
 		} else if !merge {
 			b.fault(from.Line, "domain", "%.40q has rules in %v too: expected them in one file, or MERGE_DOMAIN_CONFIG=true", from.Name, b.to.written)
-			b.to = &domain{} // the rules are checked all the same
+			b.to = &domain{} // still validate the duplicate's rules
 		}
 		b.level(&b.to.top, from.Descriptors, branch{path: from.Name, field: "descriptors"})
 		if len(b.faults) > 0 {
@@ -51,10 +51,10 @@ type builder struct {
 	faults []limits.Fault
 }
 
-// A branch is what is above a level.
+// A branch is what nested descriptors inherit from their ancestors.
 type branch struct {
 	path     string   // as in Rule
-	field    string   // where the level was written
+	field    string   // location in the file, such as descriptors[0].descriptors
 	patterns []string // as in Rule, but never nil below the top
 	shares   bool     // whether one of the patterns is not ""
 }
@@ -83,7 +83,7 @@ func (b *builder) level(l *level, all []Descriptor, above branch) {
 	}
 }
 
-// add adds a descriptor, which was written in a field, and all below it.
+// add adds a descriptor and its children to l. field is its location in the file, for errors.
 func (b *builder) add(l *level, d *Descriptor, field string, above branch) {
 	text := d.Key
 	if d.Value != "" {
@@ -127,7 +127,7 @@ func (b *builder) rule(d *Descriptor, at branch) *Rule {
 	return r
 }
 
-// check adds the faults of one descriptor, whose text is compared with requests.
+// check validates one descriptor. text is its lookup key: "key" or "key_value".
 func (b *builder) check(d *Descriptor, field, text string) {
 	if d.Key == "" {
 		b.fault(d.Line, field+".key", "is missing: expected the key of an entry that Envoy sends, such as key: user")

@@ -18,7 +18,7 @@ func (p *parser) doubtValue(n *yaml.Node, path string) {
 	}
 }
 
-// doubtRequests warns if l, which was read with requests_per_unit at n, allows another number than the file seems to say.
+// doubtRequests warns if requests_per_unit, at n, is empty or accidentally octal. l is the parsed limit.
 func (p *parser) doubtRequests(n *yaml.Node, path string, l *Limit) {
 	if n == nil || l.Unlimited {
 		return

@@ -15,14 +15,14 @@ import (
 // fields are the values of a mapping by their names. Aliases are replaced by what they stand for.
 type fields map[string]*yaml.Node
 
-// fields returns the fields of the mapping n. Its own come before those that are merged into it. A fault names those
-// that are wanted here.
+// fields returns the fields of the mapping n. Its own fields override those from YAML merge keys (<<). here lists the
+// expected fields, for error messages.
 func (p *parser) fields(n *yaml.Node, path string, here []string) fields {
 	n = follow(n)
 	if n.Kind != yaml.MappingNode {
 		value := shown(n)
 		if path == "" {
-			value = "" // a file that holds a single word may be a token or a key
+			value = "" // do not quote the file: it may be a token or key file, given by mistake
 		}
 		p.fault(n, path, "%sis not a mapping: expected %s", value, strings.Join(here, ", "))
 		return nil
@@ -54,12 +54,13 @@ func (p *parser) fields(n *yaml.Node, path string, here []string) fields {
 	return f
 }
 
-// unused checks the fields that have no effect where they are. The reference server refuses a file for them too.
+// unused warns of known fields in the wrong mapping, where they have no effect. It still validates their values, as
+// envoyproxy/ratelimit does.
 func (p *parser) unused(f fields, path string, here []string) {
 	for _, name := range allFields {
 		if n := f[name]; n != nil && name != "metadata" && !slices.Contains(here, name) {
 			p.anything(n, path+"."+name)
-			generated := path == "" && name == "name" // tools write a name beside the domain
+			generated := path == "" && name == "name" // config generators write a top-level name
 			if here != nil && !isAbsent(n) && !generated {
 				p.warn(n, path+"."+name, "has no effect here: check its indentation")
 			}
@@ -93,7 +94,7 @@ func (p *parser) list(n *yaml.Node, path string) []*yaml.Node {
 	return n.Content
 }
 
-// text returns the text at n as it was written, also if it is a number or a switch to YAML, or "" if n is absent.
+// text returns the scalar at n as it was written, even if YAML reads it as an integer or a boolean, or "" if n is absent.
 func (p *parser) text(n *yaml.Node, path string) string {
 	switch {
 	case isAbsent(n):
@@ -110,13 +111,13 @@ func (p *parser) text(n *yaml.Node, path string) string {
 	return n.Value
 }
 
-// isStray reports whether a character at the end of a text came along from a web page or a word processor. YAML takes
-// it for a part of the text, and no request would match.
+// isStray reports whether r is a space, invisible character or typographic quote, as pasted from a web page. YAML would
+// keep it in the value, and no request would match.
 func isStray(r rune) bool {
 	return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) || strings.ContainsRune("“”„‟‘’‚‛", r)
 }
 
-// isPlain reports whether the text at n has no quotes, so that YAML may take it for something else.
+// isPlain reports whether n is an unquoted, untagged scalar, whose type YAML infers.
 func (p *parser) isPlain(n *yaml.Node) bool {
 	const quoted = yaml.DoubleQuotedStyle | yaml.SingleQuotedStyle | yaml.LiteralStyle | yaml.FoldedStyle
 	return n.Kind == yaml.ScalarNode && n.Style&(quoted|yaml.TaggedStyle) == 0 && !p.isJSON
@@ -160,8 +161,8 @@ func (p *parser) metadata(n *yaml.Node, path string) *structpb.Struct {
 	return p.value(n, path, 1).GetStructValue()
 }
 
-// maxMetadata bounds how deep metadata may be. Envoy refuses an answer with 100 messages in one another, and each
-// mapping takes three.
+// maxMetadata bounds the nesting depth of metadata. Envoy rejects protobuf messages that are nested 100 deep, and each
+// mapping adds three levels.
 const maxMetadata = 16
 
 func (p *parser) value(n *yaml.Node, path string, depth int) *structpb.Value {
@@ -183,7 +184,7 @@ func (p *parser) value(n *yaml.Node, path string, depth int) *structpb.Value {
 	return p.scalar(n, path)
 }
 
-// values returns the fields of a mapping in metadata. Its own fields come before those that are merged into it.
+// values returns the fields of a mapping in metadata. Its own fields override those from YAML merge keys (<<).
 func (p *parser) values(n *yaml.Node, path string, depth int) map[string]*structpb.Value {
 	all := map[string]*structpb.Value{}
 	var merged []*yaml.Node
@@ -247,7 +248,7 @@ func follow(n *yaml.Node) *yaml.Node {
 	return n
 }
 
-// shown returns the value of n as the beginning of a message, or "" if n is a list or a mapping.
+// shown quotes the value of n for the start of an error message. It returns "" for a list or a mapping.
 func shown(n *yaml.Node) string {
 	if n.Kind != yaml.ScalarNode {
 		return ""

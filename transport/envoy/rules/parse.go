@@ -22,13 +22,13 @@ const (
 	maxBytes    = 4 << 20
 	maxRepeated = 4 << 20 // bytes that aliases may add, with nodeBytes for each value
 	nodeBytes   = 16
-	maxNested   = 100 // lists and mappings in one another; a level of descriptors takes two
+	maxNested   = 100 // nesting depth of lists and mappings; a level of descriptors takes two
 	maxFaults   = 1000
 	maxWarnings = 20
 )
 
-// The fields that have an effect in each kind of mapping. The last two of a descriptor only name the statistics of the
-// reference server, which accepts each field at every place.
+// The fields that have an effect in each kind of mapping. envoyproxy/ratelimit accepts any of them in any mapping.
+// detailed_metric and value_to_metric affect only that server's metric names.
 var (
 	fileFields       = []string{"domain", "descriptors"}
 	descriptorFields = []string{
@@ -67,7 +67,7 @@ type parser struct {
 	faults   []limits.Fault
 	warnings []limits.Fault
 	left     int  // bytes that aliases may still add
-	isJSON   bool // all text is in quotes, though the nodes do not say so
+	isJSON   bool // parsed as JSON, so all strings were quoted, although the nodes' Style does not show it
 }
 
 // isFull reports whether so much is wrong that the rest of the file is not read.
@@ -118,7 +118,7 @@ func (p *parser) document(data []byte) *yaml.Node {
 		err = p.first(text, &doc)
 	}
 	if err != nil {
-		// Document knows JSON that the library does not, and finds out what is wrong with a text.
+		// input.Document accepts JSON that the YAML library rejects, and gives better error messages.
 		root, better := input.Document(data)
 		if wrong, ok := errors.AsType[*input.LineError](better); ok {
 			p.fault(&yaml.Node{Line: wrong.Line}, "", "%s", wrong.Message)
@@ -135,8 +135,8 @@ func (p *parser) document(data []byte) *yaml.Node {
 	return doc.Content[0]
 }
 
-// bounded reports whether a part of the file may be read. Aliases could make gigabytes out of some kilobytes, and an
-// alias may stand for a part that it is in itself.
+// bounded reports whether n stays within the size and depth limits when its aliases are expanded. Aliases can turn
+// kilobytes into gigabytes, and can be cyclic.
 func (p *parser) bounded(n *yaml.Node, depth int, repeated bool) bool {
 	if depth > maxNested {
 		p.fault(n, "", "is nested %d lists or mappings deep: expected fewer levels, and no alias inside its own anchor", depth)
@@ -225,7 +225,7 @@ func (p *parser) limit(n *yaml.Node, path string) *Limit {
 	return l
 }
 
-// count returns the number at n, which YAML 1.1 may also have as 0x10, 010 or 1_000: 16, 8 and 1000.
+// count returns the integer at n. As in YAML 1.1, 0x10 is 16, 010 is 8, and 1_000 is 1000.
 func (p *parser) count(n *yaml.Node, path string) uint32 {
 	if isAbsent(n) {
 		return 0

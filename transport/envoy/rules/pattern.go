@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// A pattern is a text with one * or more. Each stands for any number of characters, also for none.
+// A pattern is a glob in which each * matches zero or more characters.
 type pattern struct {
 	begin, end []byte
-	middle     [][]byte // what has to come between them, in this order
+	middle     [][]byte // the literal parts between the first and the last *, in order
 }
 
 func newPattern(text string) pattern {
@@ -23,8 +23,8 @@ func newPattern(text string) pattern {
 	return p
 }
 
-// match takes time in proportion to the length of the text. If a part is taken where it first occurs, the most is left
-// for those behind it, so no other place has to be tried.
+// match runs in linear time. It needs no backtracking, because the earliest match of each part leaves the most text for
+// the later parts.
 func (p *pattern) match(text []byte) bool {
 	if len(text) < len(p.begin)+len(p.end) || !bytes.HasPrefix(text, p.begin) || !bytes.HasSuffix(text, p.end) {
 		return false

@@ -85,7 +85,7 @@ type Limit struct {
 	Unit      Unit   // NoUnit if the limit is unlimited
 	Unlimited bool
 	Name      string   // may be ""
-	Replaces  []string // names of limits that do not count if this one does
+	Replaces  []string // names of other limits that are ignored when a request matches this one
 }
 
 // An Entry is one part of the descriptor that a caller asks about.
@@ -98,8 +98,8 @@ type Rule struct {
 	// Path names the rule in lists and metrics, such as shop.user_vip or shop.tenant.method_POST: the domain,
 	// and for each level its key and its value.
 	Path string
-	// Patterns has a text for each entry: the pattern whose values share their tokens, or "" if each value has its
-	// own. It is nil if there is no such pattern.
+	// Patterns has one element per level: the wildcard of a descriptor with share_threshold, or "" if each value has its
+	// own bucket. It is nil if no level has share_threshold.
 	Patterns []string
 	Shadow   bool
 	Quota    bool

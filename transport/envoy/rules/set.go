@@ -33,8 +33,8 @@ func (p place) String() string {
 	return fmt.Sprintf("%s:%d", p.source, p.line)
 }
 
-// A level has the descriptors that stand beside each other, by the text that requests are compared with. That is the
-// key, and if there is a value, _ and the value. So the key a with the value b_c is the same as a_b with c.
+// A level has sibling descriptors, indexed by "key" or "key_value". So the key a with the value b_c is the same as the
+// key a_b with the value c.
 type level struct {
 	byText    map[string]*descriptor
 	wildcards []wildcard // in the order of the file
@@ -60,14 +60,14 @@ func (s *Set) Domains() int { return len(s.domains) }
 // Warnings returns what is valid in the files, but probably a mistake. Each has one fault.
 func (s *Set) Warnings() []*limits.FileError { return s.warnings }
 
-// Match returns the rule that limits a descriptor, or nil if none does. At each level, the first hit decides: there is
-// no way back if the next entry does not fit below it.
+// Match returns the rule that limits a descriptor, or nil if none does. It takes the first match at each level, and
+// does not backtrack.
 func (s *Set) Match(domain string, entries []Entry) *Rule {
 	d := s.domains[domain]
 	if d == nil {
 		return nil
 	}
-	var room [512]byte // on the stack, so that only longer texts take memory
+	var room [512]byte // on the stack, so that only longer entries allocate
 	at, rule := &d.top, (*Rule)(nil)
 	for _, e := range entries {
 		hit := at.find(room[:0], e)
@@ -79,7 +79,7 @@ func (s *Set) Match(domain string, entries []Entry) *Rule {
 	return rule
 }
 
-// find returns the descriptor for an entry, or nil. It appends the text of the entry to room.
+// find returns the descriptor for an entry, or nil. room is a scratch buffer.
 func (l *level) find(room []byte, e Entry) *descriptor {
 	if len(l.byText) == 0 {
 		return nil

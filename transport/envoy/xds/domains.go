@@ -69,7 +69,7 @@ func limitOf(from *ratelimitv3.RateLimitPolicy) *rules.Limit {
 	return limit
 }
 
-// addUnknown sets what the generated type has no fields for.
+// addUnknown decodes quota_mode and metadata from the unknown fields, since the generated type lacks them.
 func addUnknown(d *rules.Descriptor, fields []byte) error {
 	for len(fields) > 0 {
 		number, kind, size := protowire.ConsumeField(fields)
@@ -87,7 +87,7 @@ func addUnknown(d *rules.Descriptor, fields []byte) error {
 			if d.Metadata == nil {
 				d.Metadata = &structpb.Struct{}
 			}
-			// A message that comes in several parts is their sum.
+			// Protobuf merges the occurrences of a message field.
 			if err := (proto.UnmarshalOptions{Merge: true}).Unmarshal(text, d.Metadata); err != nil {
 				return fmt.Errorf("read metadata of descriptor %q: %w", d.Key, err)
 			}

@@ -9,10 +9,10 @@ import (
 // A linkLog logs whether there is a connection, once for each change. It has no lock.
 type linkLog struct {
 	log     *slog.Logger
-	up      bool   // the last line says that there is a connection
-	trouble string // the last error that was logged since then, without digits
+	up      bool   // "connected" was logged last
+	trouble string // the last error logged since the connection was lost, with its digits removed
 	silent  bool   // there is a stream, and no response yet
-	doubt   bool   // the last stream ended without a response, as the next one may
+	doubt   bool   // the previous stream ended without a response
 }
 
 // opened notes that there is a stream. The server may have no rules yet, so this counts as a connection, unless the

@@ -22,9 +22,8 @@ import (
 // typeURL is the type of all resources that the client asks for.
 const typeURL = "type.googleapis.com/ratelimit.config.ratelimit.v3.RateLimitConfig"
 
-// A server of the Go library closes a connection with pings that are less than five minutes apart, unless it is
-// told otherwise, and Envoy Gateway's is not. So pings find a process that hangs, and TCP finds a machine that is
-// gone, within a minute.
+// By default, a grpc-go server such as Envoy Gateway closes a connection whose pings are less than five minutes apart.
+// So the rare pings only detect a hung process, and TCP keepalive detects a dead machine within a minute.
 const (
 	pingEvery   = 6 * time.Minute
 	pingTimeout = 20 * time.Second
@@ -32,16 +31,14 @@ const (
 	tcpIdle, tcpEvery, tcpProbes = 30 * time.Second, 10 * time.Second, 3
 )
 
-// refusalPause is between refusals that follow each other. Many servers send refused rules again at once, and would
-// do so without end.
+// refusalPause is the delay between consecutive NACKs. Many servers resend rejected rules at once, which would cause a busy loop.
 const refusalPause = 5 * time.Second
 
 var errEnded = errors.New("the server has ended the stream")
 
 type stream = discoveryv3.AggregatedDiscoveryService_StreamAggregatedResourcesClient
 
-// dial opens a TCP connection. The library's own dialer would leave it to the system when a silent connection is
-// given up, which often takes two hours.
+// dial opens a TCP connection with a short keepalive. gRPC's own dialer uses the system's default, which is often two hours.
 func dial(ctx context.Context, addr string) (net.Conn, error) {
 	d := net.Dialer{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: tcpIdle, Interval: tcpEvery, Count: tcpProbes}}
 	return d.DialContext(ctx, "tcp", addr)
@@ -121,7 +118,7 @@ func (c *Client) apply(r *discoveryv3.DiscoveryResponse) error {
 	return c.config.Apply(domains)
 }
 
-// reply accepts the response with a nonce, or refuses it if there is a reason. It also asks for newer rules.
+// reply sends an ACK for the response with this nonce, or a NACK if reason is not nil. Either also requests the next update.
 func (c *Client) reply(s stream, nonce string, reason error) error {
 	r := &discoveryv3.DiscoveryRequest{VersionInfo: c.version, ResponseNonce: nonce}
 	if reason != nil {
@@ -139,7 +136,7 @@ func (c *Client) request(s stream, request *discoveryv3.DiscoveryRequest) error 
 	return fmt.Errorf("send request: %w", plain(err))
 }
 
-// plain returns the error without the words that the library puts before it.
+// plain returns err without gRPC's "rpc error: code = ..." prefix.
 func plain(err error) error {
 	if errors.Is(err, io.EOF) {
 		return errEnded

@@ -37,7 +37,7 @@ type Config struct {
 	// TLS is used for the connection, which is plain if it is nil. To renew certificates, set GetClientCertificate.
 	TLS *tls.Config
 
-	NodeID   string            // the server chooses the rules by it
+	NodeID   string            // the xDS node id, by which the server selects the rules
 	Metadata map[string]string // of the node; may be nil
 	Headers  map[string]string // are sent with the call; may be nil
 
@@ -62,7 +62,7 @@ type Client struct {
 	node   *corev3.Node
 	log    *slog.Logger
 
-	once   sync.Once       // is used up by Start, or by Close if that comes first
+	once   sync.Once       // consumed by Start, or by Close if that comes first
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
 	done   chan struct{} // is closed when nothing runs any more
