@@ -34,9 +34,9 @@ import (
 // Config has the parts that all front ends of a node share.
 type Config struct {
 	Limiter  request.Limiter
-	Leases   request.Leaser // nil if there are none
+	Leases   request.Leaser // nil if leases are not supported
 	Identity *identity.Resolver
-	Queue    *fairqueue.Queue // nil lets no message wait
+	Queue    *fairqueue.Queue // nil disables queueing
 	Logger   *slog.Logger     // nil logs nothing
 	Tracer   *tracing.Tracer  // nil if tracing is off
 	Refusals *refused.Monitor // if nil, refusals are only logged
@@ -52,7 +52,7 @@ type Config struct {
 // A Gate admits the requests of one front end. It is safe for concurrent use.
 type Gate struct {
 	config Config
-	quiet  *identity.Resolver // for Trusts
+	quiet  *identity.Resolver // Identity without its logging and counting callbacks
 }
 
 // New returns a gate.
@@ -90,7 +90,7 @@ func (g *Gate) Wait(ctx context.Context, peer netip.Addr, size int) (fairqueue.T
 // request.Permit earlier.
 func (g *Gate) Decide(ctx context.Context, client identity.Client, waited time.Duration, checks []node.Check, answers []node.Answer) {
 	for i := range checks {
-		c := &checks[i] // its key and its plan may come from a gateway, whose client needs no trust
+		c := &checks[i] // key and plan are not checked here: a gateway sets them for untrusted clients
 		if err := request.Permit(client, request.Use{Op: c.Op(), Inline: c.Inline, AnchorDay: c.AnchorDay != 0}); err != nil {
 			for j := range answers {
 				answers[j] = node.Answer{Err: err}
@@ -103,7 +103,7 @@ func (g *Gate) Decide(ctx context.Context, client identity.Client, waited time.D
 	g.config.Tracer.Span(ctx).Decided(checks, answers)
 }
 
-// Lease applies an operation with the permission bucket.LeaseHolder. It needs no admitted client.
+// Lease releases or renews a lease. The lease is its own credential, so the client need not be admitted.
 func (g *Gate) Lease(ctx context.Context, op bucket.Op, lease string) error {
 	err := g.lease(ctx, op, lease)
 	g.config.Tracer.Span(ctx).Lease(op, err)

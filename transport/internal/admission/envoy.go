@@ -81,7 +81,7 @@ func (g *Gate) AdmitEnvoy(callers *EnvoyCallers, e identity.Evidence) (identity.
 	return identity.Client{}, err
 }
 
-// TrustsEnvoy is Trusts for AdmitEnvoy.
+// TrustsEnvoy reports whether AdmitEnvoy would succeed. It logs and counts nothing.
 func (g *Gate) TrustsEnvoy(callers *EnvoyCallers, e identity.Evidence) bool {
 	client, err := g.quiet.AdmitFrom(e, callers.networks())
 	return err == nil && client.Trusted

@@ -31,7 +31,8 @@ type GatewayRequest struct {
 // AppendForGateway appends a check of each named limit for the client of a gateway. The key is the value of the
 // header that the limit names, or else the address of the client. Each limit has the plan from its own plan_from header.
 //
-// If the check may wait, address is that of the client as a key, or "" if the gateway has named none.
+// address is the client's address in key form, for the per-address cap on waiting requests. It is "" if the check
+// cannot wait, or if the gateway has named no client.
 func (g *Gate) AppendForGateway(
 	to []node.Check, e identity.Evidence, sent Headers, asked GatewayRequest,
 ) (checks []node.Check, address string, err error) {
@@ -72,7 +73,7 @@ func (g *Gate) AppendForGateway(
 	}
 	for i, name := range names {
 		to[first+i].Plan = g.planOf(name, e.Peer, sent)
-		to[first+i].Itemized = len(names) > 1 // only headers need the results
+		to[first+i].Itemized = len(names) > 1 // the response headers list each limit
 	}
 	if to[first].MaxWait == 0 || g.config.Identity.IsProxy(client.Addr) {
 		address = ""
@@ -80,9 +81,9 @@ func (g *Gate) AppendForGateway(
 	return to, address, nil
 }
 
-// repeatAmbiguous returns the limits of a request, and once more those whose header the client has sent with different keys.
-// The service behind the gateway may read the first or the last, so both count. Values that differ can still be one key,
-// such as the client's address. Naming that twice would be an error, and the gateway might fail open.
+// repeatAmbiguous returns the limits of a request. It lists a limit twice if the client has repeated its identify header, and the
+// first and last values give different keys. The service behind the gateway may read either, so both are checked. Values that
+// give the same key are checked once: a duplicate would be an error, and the gateway might fail open.
 func (g *Gate) repeatAmbiguous(asked GatewayRequest, gateway netip.Addr, sent Headers) []string {
 	names := slices.Clip(asked.Limits)
 	for _, name := range asked.Limits {
@@ -129,7 +130,7 @@ func (g *Gate) planOf(limit string, gateway netip.Addr, sent Headers) string {
 	if len(values) == 0 {
 		return ""
 	}
-	// Of several values, any may be the client's own.
+	// If the header is repeated, the client may have forged any of its values.
 	if plan := string(values[0]); len(values) == 1 && request.ValidPlan(plan) {
 		return plan
 	}

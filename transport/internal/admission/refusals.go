@@ -13,8 +13,8 @@ import (
 // MaxRecorded is how many refused checks of one batch are worth recording.
 const MaxRecorded = checkup.Repeats
 
-// Refused records that a check has failed, if its sender lacks a permission, and reports whether it did so. check is nil if it was
-// not decoded.
+// Refused records a failed check if the cause is a missing permission, and reports whether it has recorded it. check is
+// nil if it was not decoded.
 func (g *Gate) Refused(api string, e identity.Evidence, check *request.Request, err error) bool {
 	code := request.AsError(err).Code
 	isRefusal := code == request.PermissionDenied || code == request.Unauthenticated

@@ -127,12 +127,12 @@ func (l Log) Applied(prune bool, changes int) {
 	l.write(slog.LevelInfo, "limits.apply", slog.Bool("prune", prune), slog.Int("changes", changes))
 }
 
-// Restored records a reset or an unlock, from its result and that of a peek before it.
+// Restored records the reset or unlock of a key. before is a peek just before the operation, and after is its result.
 func (l Log) Restored(op bucket.Op, limit, key string, before, after *node.Answer) {
 	l.change(slog.LevelInfo, "key."+op.String(), limit, key, usage(before), usage(after))
 }
 
-// RestoredAll records a reset or an unlock of all keys of a limit. Restored has recorded the first of them.
+// RestoredAll records the summary of a reset or unlock of all keys of a limit. The first keys also get their own lines from Restored.
 func (l Log) RestoredAll(op bucket.Op, limit string, keys int, erased int64, complete bool) {
 	l.write(slog.LevelInfo, "keys."+op.String(), slog.String("limit", limit), slog.Int("count", keys), slog.Int64("erased", erased),
 		slog.Bool("complete", complete))

@@ -9,7 +9,8 @@ import (
 	"github.com/tokenring/tokenring/node/report"
 )
 
-// Repeats is how many checks of a caller must be refused before that needs action. A service repeats its mistake, and a scanner moves on.
+// Repeats is how many checks of a caller must be refused before that needs action. A misconfigured service keeps
+// trying, whereas a port scanner does not.
 const Repeats = 10
 
 // MaxCallers is how many refused callers a finding names.
@@ -38,13 +39,13 @@ var remedies = map[string]string{
 	NoCertificate:    "Give it a client certificate that the node accepts.",
 }
 
-// Remedy says how to admit a caller that is refused for a reason, which may be one of a later release.
+// Remedy returns the advice for a refusal reason. An unknown reason, as from a newer node, gets generic advice.
 func Remedy(reason string) string { return cmp.Or(remedies[reason], "See the node's log.") }
 
-// OfRefused returns one finding for the callers that nodes have refused, by node id. It names the services among them. If there are
-// none, it only notes the others.
+// OfRefused returns one finding about the refused callers of all nodes, which are given by node id. If some were
+// refused repeatedly, it is a Fault that names only those. Otherwise it is a Hint.
 func OfRefused(byNode map[string][]report.RefusedCaller) (found Findings) {
-	// A client spreads its checks over the nodes. A scanner visits each node too, so only repetitions add up.
+	// Sum over the nodes, since a client spreads its checks. Skip each node's first refusal, since a scanner visits every node once.
 	repetitions := map[string]int{}
 	level := Hint
 	isService := func(c report.RefusedCaller) bool { return 1+repetitions[nameOf(c)] >= Repeats }

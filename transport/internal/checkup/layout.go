@@ -9,7 +9,7 @@ import (
 	"github.com/tokenring/tokenring/node/ownership"
 )
 
-// OfMinNodes judges --min-nodes in a cluster of so many live nodes.
+// OfMinNodes reports a --min-nodes that is not a majority of the live nodes.
 func OfMinNodes(minNodes, nodes int) (found Findings) {
 	if minNodes > 0 && 2*minNodes <= nodes {
 		found.add(MinNodes, Fault, fmt.Sprintf("Restart the nodes with --min-nodes %d, or finish shrinking the cluster.", nodes/2+1),
@@ -18,7 +18,8 @@ func OfMinNodes(minNodes, nodes int) (found Findings) {
 	return found
 }
 
-// OfZones judges the zones of the live nodes, by node id. noReplicas says that a node with a zone has --replicas 0.
+// OfZones reports zone layouts that are unsafe or uneven. zoneOf has the zone of each live node, by id. noReplicas says
+// that a node with a zone has --replicas 0.
 func OfZones(zoneOf map[string]string, noReplicas bool) (found Findings) {
 	zones, without := ownership.Zones{}, []string{}
 	for _, id := range slices.Sorted(maps.Keys(zoneOf)) {

@@ -16,7 +16,7 @@ type Setup struct {
 	PlainPorts []string `json:"plain_ports,omitempty"` // flags of the client ports that other hosts reach without TLS
 
 	NamelessCert  bool `json:"nameless_cert,omitempty"`   // its certificate for clients has no DNS name and no IP address
-	NonServerCert bool `json:"non_server_cert,omitempty"` // the extended key usage of that excludes servers
+	NonServerCert bool `json:"non_server_cert,omitempty"` // that certificate's extended key usage lacks serverAuth
 
 	Tokens uint32 `json:"tokens,omitempty"` // the digest of its tokens; 0 without any
 
@@ -34,7 +34,7 @@ type Setup struct {
 	RedisEvicts bool   `json:"redis_evicts,omitempty"` // a Redis server evicts keys when it is full
 }
 
-// Setups are those of several nodes.
+// Setups has the Setup that each node has reported.
 type Setups []survey.Replied[Setup]
 
 // OfSetups finds where nodes deviate from the checklist for production.
@@ -135,7 +135,7 @@ func (found *Findings) onData(all Setups, redis bool) {
 	}
 }
 
-// onRedis also covers a Redis that only the failure policy uses.
+// onRedis reports problems with Redis, whether it is the backend or only used by the failure policy.
 func (found *Findings) onRedis(all Setups, isBackend bool) {
 	isFailing := func(s Setup) bool { return s.RedisError != "" }
 	if at := slices.IndexFunc(all, func(s survey.Replied[Setup]) bool { return isFailing(s.Reply) }); at >= 0 {

@@ -9,13 +9,13 @@ import (
 )
 
 const (
-	clockTolerance = 10 * time.Second // as between nodes, and in the alert TokenringClockWrong
-	// operatorTolerance also leaves time for a request to arrive.
+	clockTolerance = 10 * time.Second // the same threshold as between nodes, and in the alert TokenringClockWrong
+	// operatorTolerance is the allowed offset from the clock of tokenring doctor. It includes the latency of the request.
 	operatorTolerance = 30 * time.Second
 	synchronize       = "Synchronize the clocks of both sides, for example with NTP: either can be the wrong one."
 )
 
-// OfClock judges the clock of a node, which is ahead of the time that quotas use.
+// OfClock reports a node whose clock is too far from the time that quotas use. ahead is the offset, negative if the node is behind.
 func OfClock(node string, ahead time.Duration, redis bool) (found Findings) {
 	reference := "the cluster's time"
 	if redis {
@@ -27,8 +27,8 @@ func OfClock(node string, ahead time.Duration, redis bool) (found Findings) {
 	return found
 }
 
-// OfOperatorClock judges the clock of a node, which is ahead of that of tokenring doctor. Only this reveals the wrong clock
-// of a single node. If the node is also compared with others or with Redis, OfClock has the better evidence.
+// OfOperatorClock reports a node whose clock is too far from that of the machine that runs tokenring doctor. A single node has no
+// other reference. If the node is also compared with peers or Redis (see OfClock), the finding is only a hint.
 func OfOperatorClock(node string, ahead time.Duration, compared bool) (found Findings) {
 	level := Fault
 	if compared {
@@ -64,7 +64,7 @@ func OfDrift(node string, others []string) (found Findings) {
 	return found
 }
 
-// OfHeadroom judges how full the stores of nodes are, and would be after a failover. flag names the bound to raise.
+// OfHeadroom reports stores that are nearly full, or would be after a failover. flag names the bound to raise.
 func OfHeadroom(nodes string, load, failoverLoad float64, flag string) (found Findings) {
 	switch raise := "Raise " + flag + " or add nodes."; {
 	case !report.LacksHeadroom(load, failoverLoad):
@@ -77,7 +77,7 @@ func OfHeadroom(nodes string, load, failoverLoad float64, flag string) (found Fi
 	return found
 }
 
-// OfEvictedReplicas judges the number of replicas on nodes that have lost buckets.
+// OfEvictedReplicas reports replicas that have lost buckets to eviction.
 func OfEvictedReplicas(nodes string, replicas int) (found Findings) {
 	if replicas > 0 {
 		found.add(Capacity, Fault, "Raise --max-memory, or add nodes.", "%d replicas on %s have lost buckets to eviction, so a failover would lose usage.", replicas, nodes)

@@ -12,15 +12,15 @@ import (
 
 // A cursor says which events a consumer has read. Any node can continue from it.
 type cursor struct {
-	since int64               // of the first request, for nodes that did not respond to it; Unix milliseconds
-	runs  map[uint64]position // by boot
+	since int64               // Query.Since of the first request, for nodes that missed it; Unix milliseconds
+	runs  map[uint64]position // by incarnation of a node
 }
 
-// A position is that of a consumer in one run of a node.
+// A position is how far a consumer has read the events of one run (process) of a node.
 type position struct {
 	seq  uint64
-	hour int64 // since 1970, in which the run was last heard of
-	gone bool  // it has ended, and the consumer has all its events or was told that they are missing
+	hour int64 // when the run was last seen, in hours since 1970
+	gone bool  // the run has ended, and the consumer has all its events or was told that they are missing
 }
 
 const (
@@ -30,7 +30,7 @@ const (
 
 var errCursor = errors.New("cursor: it is damaged or not from this route: expected the next_cursor of an earlier response, or none")
 
-// forget drops the runs that were last heard of before an hour.
+// forget drops the runs that were last seen before the given hour, and the oldest ones beyond mostPositions.
 func (c *cursor) forget(hour int64) {
 	boots := slices.Collect(maps.Keys(c.runs))
 	sort.Slice(boots, func(i, j int) bool { return c.runs[boots[i]].hour > c.runs[boots[j]].hour })

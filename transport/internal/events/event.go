@@ -2,12 +2,12 @@
 //
 //	node.Observer ── record.go ──> store.go ── read.go ──> survey ──> feed.go ──> GET /v1/events
 //
-// The node that has answered a check records it, so Redis mode works alike. The owner's response tells which one check has begun a
-// lockout or a pause, and package node lets one node report each threshold. So each is recorded once, although nodes do not compare
-// their events. A pause is recorded by the owner of its key, since its sender may not wait for the response.
+// The node that responds to a check records its event, which also works in Redis mode. Nodes need not deduplicate
+// events: the owner marks the one check that has begun a lockout or a pause, and package node lets only one node report
+// each threshold. As an exception, the key's owner records a pause, since the sender may not wait for the response.
 //
-// Each node numbers its events, and a cursor has the last number that its consumer has got from each run of each node. Clocks
-// play no part in that, and the events of a node that has just joined are read from its first one.
+// Each node gives its events sequence numbers. A cursor has the last number that its consumer has read from each run (process) of
+// each node. It thus does not depend on clocks, and a node that has just joined is read from its first event.
 //
 // Events are not replicated. A node with a data directory saves them when it stops gracefully, and every other loss is a
 // gap in the response.
@@ -64,20 +64,20 @@ type Event struct {
 	Limit string    `json:"limit"`
 	Key   string    `json:"key"`
 	Plan  string    `json:"plan"`
-	Node  string    `json:"node"` // that has answered the check; of a pause, the owner of its key
+	Node  string    `json:"node"` // the node that responded to the check; for a pause, the key's owner
 
-	// Of denials:
+	// Only for denials:
 	Count      int64     `json:"count,omitempty"`
 	LastTime   time.Time `json:"last_time,omitzero"`
 	Reason     string    `json:"reason,omitempty"`
 	Shadow     *bool     `json:"shadow,omitempty"`
-	Cost       int64     `json:"cost,omitempty"`       // of the first one
+	Cost       int64     `json:"cost,omitempty"`       // cost of the first denied check
 	Burst      *int64    `json:"burst,omitempty"`      // as in the response to the check
 	Parameters string    `json:"parameters,omitempty"` // such as "rate 10/s, burst 20"
 
-	Until time.Time `json:"until,omitzero"` // the end of a lockout, or that which a pause had when it began
+	Until time.Time `json:"until,omitzero"` // the end of a lockout, or the initial end of a pause
 
-	// Of thresholds:
+	// Only for thresholds:
 	Percent int    `json:"percent,omitempty"`
 	Used    int64  `json:"used,omitempty"`
 	Quota   int64  `json:"quota,omitempty"`
@@ -88,17 +88,17 @@ type Event struct {
 type record struct {
 	// A repeated denial touches only these, which share a cache line.
 	time    int64
-	last    int64 // of the last denial; time for other types
+	last    int64 // time of the last denial; equal to time for other types
 	count   int64
-	sealed  bool // a cursor has passed it, so it must not change
+	sealed  bool // a consumer has read past the record, so it must not change
 	shadow  bool
 	reason  uint8 // index of reasons
 	percent int16
 
-	id    uint64 // the number that the store had reached
-	seq   uint64 // its position for cursors; 0 while it is held back: see record.isDue
-	fold  uint64 // its key in store.open
-	since int64  // when the denials began that this record continues; 0 if it continues none that a consumer has read
+	id    uint64 // the store's sequence number when the record was added
+	seq   uint64 // sequence number for cursors; 0 while the record is held back: see record.isDue
+	fold  uint64 // hash by which repeated denials are merged; the key in store.open
+	since int64  // start of the series of denials, if a consumer has read an earlier record of it; otherwise 0
 
 	key, plan string
 	text      string // Parameters or Period

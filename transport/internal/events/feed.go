@@ -23,9 +23,9 @@ const MaxPage = 1000
 // A Query selects events. Zero values select all.
 type Query struct {
 	Limit string
-	Keys  []string // the spellings of one key
+	Keys  []string // alternative forms of one key
 	Types []Type
-	Since time.Time // events that ended before are left out; a cursor has its own
+	Since time.Time // omits events that ended earlier; ignored with a Cursor
 	Most  int       // up to MaxPage
 
 	Cursor string
@@ -109,7 +109,7 @@ func (l *Log) prepare(q *Query) (c cursor, r request, err error) {
 		c.since = max(q.Since.UnixMilli(), 0)
 	}
 	r = request{Limit: q.Limit, Types: q.Types, Since: c.since, Newest: q.Newest, Follows: q.Cursor != "", After: map[uint64]uint64{}}
-	r.Most = min(q.Most, max(3*MaxPage/len(l.config.Cluster.Members()), 50)) // so that a large cluster does not send much in vain
+	r.Most = min(q.Most, max(3*MaxPage/len(l.config.Cluster.Members()), 50)) // a smaller share per node in a large cluster, since the surplus is discarded
 	for _, key := range q.Keys {
 		r.Keys = append(r.Keys, xxhash.Sum64String(key))
 	}
@@ -119,7 +119,8 @@ func (l *Log) prepare(q *Query) (c cursor, r request, err error) {
 	return c, r, nil
 }
 
-// absences returns a gap for each run whose events no node has offered. A follower hears of a run that has ended only once.
+// absences returns a gap for each node or run whose events are missing from the replies, and updates the cursor. A run
+// that has ended is reported only once per cursor.
 func (c *cursor) absences(result *survey.Result[reply], now time.Time, retention time.Duration) (gaps []Gap) {
 	known := map[uint64]bool{}
 	mark := func(boot uint64, gone bool) {
@@ -134,7 +135,7 @@ func (c *cursor) absences(result *survey.Result[reply], now time.Time, retention
 		gaps = append(gaps, Gap{Reason: Unreachable, Node: m.Node, Message: fmt.Sprintf("events are missing because of %s: %s", m.Node, m.Why)})
 	}
 	for _, d := range result.Departed {
-		back := slices.ContainsFunc(result.Missing, func(m survey.Missing) bool { return m.Node == d.Node }) // perhaps with its events
+		back := slices.ContainsFunc(result.Missing, func(m survey.Missing) bool { return m.Node == d.Node }) // it has rejoined, and may have restored its events
 		if known[d.Boot] || back || d.At.UnixMilli() < c.since || d.At.Before(now.Add(-retention)) {
 			continue
 		}
@@ -145,7 +146,7 @@ func (c *cursor) absences(result *survey.Result[reply], now time.Time, retention
 		}
 		mark(d.Boot, true)
 	}
-	if result.Missing != nil { // those nodes may have any other run, so no position is forgotten
+	if result.Missing != nil { // an unreachable node may have the events of any run, so keep all positions
 		for boot, p := range c.runs {
 			if !p.gone {
 				mark(boot, false)
@@ -195,7 +196,7 @@ func (p *Page) addNext(all []survey.Replied[reply], most int, c *cursor) {
 		p.Events = append(p.Events, left(next)[0].Event)
 		taken[next]++
 		if len(left(next)) == 0 && all[next].Reply.More {
-			break // its next event may be earlier than those of the others
+			break // this node's next event may be earlier than those of the others
 		}
 	}
 	for node := range all {
@@ -208,7 +209,7 @@ func (p *Page) addNext(all []survey.Replied[reply], most int, c *cursor) {
 		for i, run := range r.Runs {
 			at := c.runs[run.Boot]
 			at.seq = max(at.seq, min(upTo, run.Head))
-			at.gone = i < len(r.Runs)-1 && at.seq >= run.Head // it has ended and was read, so nothing is lost when it is forgotten
+			at.gone = i < len(r.Runs)-1 && at.seq >= run.Head // the run has ended and was read completely, so its absence is no gap
 			c.runs[run.Boot] = at
 		}
 	}

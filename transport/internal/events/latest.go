@@ -1,10 +1,10 @@
 package events
 
-// latest finds the latest denial of each key and reason, by record.fold. In a flood nearly every search fails, and a bit for each
-// hash lets it fail without a miss of the CPU's cache. The zero value is empty.
+// latest indexes the latest denial of each key and reason, by record.fold. In a flood of new keys nearly every lookup
+// misses, so a one-hash Bloom filter that fits in the CPU cache comes first. The zero value is empty.
 type latest struct {
 	records map[uint64]*record
-	maybe   *[1 << 12]uint64 // the bits of records that are gone stay until the next sweep
+	maybe   *[1 << 12]uint64 // the Bloom filter; sweep clears the bits of removed records
 }
 
 func (l *latest) bit(fold uint64) (word *uint64, mask uint64) {
@@ -35,7 +35,7 @@ func (l *latest) remove(r *record) {
 	}
 }
 
-// sweep keeps the records that a denial can still continue. It makes a new map, since a map does not shrink.
+// sweep keeps only the records into which a new denial can still be merged. It makes a new map, since a map does not shrink.
 func (l *latest) sweep(now int64) {
 	all := l.records
 	*l = latest{}

@@ -37,13 +37,13 @@ type Log struct {
 
 	mu      sync.Mutex // guards what follows
 	store   *store
-	runs    []run           // earlier ones whose events were restored, the oldest first
+	runs    []run           // earlier processes of this node whose events were restored, oldest first
 	begins  time.Time       // the start of the first of all these runs
-	refused *[1024]uint64   // the record.fold of denials that were refused lately, by its high bits
+	refused *[1024]uint64   // record.fold of denials that were recently dropped, indexed by its high bits
 	secret  map[string]bool // limits whose keys are all digests
 }
 
-// A run is one process of a node. Its events have the numbers from those of the run before up to Head.
+// A run is one process of a node. The sequence numbers of its events continue those of the previous run, and end at Head.
 type run struct {
 	Boot  uint64 `json:"boot"`
 	Head  uint64 `json:"head"`
@@ -100,7 +100,7 @@ func (l *Log) Run(ctx context.Context) {
 // horizon returns the time before which events have expired.
 func (l *Log) horizon(now int64) int64 { return now - l.config.Retention.Milliseconds() }
 
-// expire needs the lock.
+// expire drops the events and runs that are past their retention. The caller holds l.mu.
 func (l *Log) expire() {
 	now := time.Now().UnixMilli()
 	l.store.expire(l.horizon(now), now)

@@ -18,15 +18,15 @@ type request struct {
 	Since int64    `json:"since,omitempty"` // Unix milliseconds
 	Most  int      `json:"most"`
 
-	Newest  bool              `json:"newest,omitempty"`  // the latest events, for people; no cursor follows
+	Newest  bool              `json:"newest,omitempty"`  // return the latest events first, without a cursor
 	Follows bool              `json:"follows,omitempty"` // the consumer has sent a cursor
-	After   map[uint64]uint64 `json:"after,omitempty"`   // its positions, by boot
+	After   map[uint64]uint64 `json:"after,omitempty"`   // the last sequence number that the consumer has read, by incarnation
 }
 
 type reply struct {
 	Retention int64     `json:"retention"` // milliseconds; 0 if events are off
 	Begins    time.Time `json:"begins"`
-	Runs      []run     `json:"runs"` // the present one last
+	Runs      []run     `json:"runs"` // the current run comes last
 	Entries   []entry   `json:"entries"`
 	More      bool      `json:"more,omitempty"`
 	Gaps      []Gap     `json:"gaps,omitempty"`
@@ -68,7 +68,7 @@ func (l *Log) read(q request) reply {
 	most := min(max(q.Most, 1), MaxPage)
 	var all []found
 	l.scan(&q, after, now, func(f found) {
-		// Sorting all records would keep denials waiting for the lock.
+		// Keep only the top most+1 records. Sorting all of them would hold the lock that denied checks need.
 		if len(all) <= most || order(f, all[most]) < 0 {
 			all = append(all, f)
 			if len(all) == most+1 || len(all) == 4*most {
@@ -87,7 +87,7 @@ func (l *Log) read(q request) reply {
 	return r
 }
 
-// scan passes on the records that a request selects beyond a position. It needs the lock.
+// scan yields the records that match a request and whose sequence number is above after. The caller holds l.mu.
 func (l *Log) scan(q *request, after uint64, now int64, yield func(found)) {
 	s, since := l.store, max(q.Since, l.horizon(now))
 	for i := range s.pools {
@@ -107,7 +107,7 @@ func (l *Log) scan(q *request, after uint64, now int64, yield func(found)) {
 				case r.last >= since:
 					yield(found{r, g.stream})
 				case !q.Newest:
-					r.sealed = true // the cursor passes it, and has to get later denials in another one
+					r.sealed = true // the cursor moves past this record, so later denials need a new one
 					if r.last >= q.Since {
 						s.pools[i].expired = max(s.pools[i].expired, r.seq)
 					}
@@ -117,19 +117,20 @@ func (l *Log) scan(q *request, after uint64, now int64, yield func(found)) {
 	}
 }
 
-// number gives a record that was held back its position for cursors.
+// number gives a held-back record its sequence number, which makes it visible to cursors.
 func (s *store) number(g *group, r *record) {
 	r.seq = s.next()
 	g.newest, g.held = r.seq, g.held-1
 }
 
-// isDue reports whether followers may get a record that continues one which they have read. They would otherwise cut the denials
-// of a key into one event for each poll. So the longer a key is being denied, the longer such a record collects its denials.
+// isDue reports whether a held-back record may be shown to polling consumers. A record is held back if it continues a
+// series of denials that they have read, since each poll would otherwise start a new event. The delay is a quarter of
+// the age of the series, up to foldFor.
 func (r *record) isDue(now int64) bool {
 	return now < r.time || now-r.time >= min((r.time-r.since)/4, foldFor)
 }
 
-// gaps returns the losses of this node that a request is affected by. It needs the lock.
+// gaps describes the lost events of this node that a request could have matched. The caller holds l.mu.
 func (l *Log) gaps(q *request, after uint64, now int64) (all []Gap) {
 	id := l.config.Node
 	if l.config.Retention == 0 {

@@ -13,7 +13,7 @@ import (
 	"github.com/tokenring/tokenring/node/limits"
 )
 
-// foldFor is how many milliseconds of denials one event counts at most.
+// foldFor is the longest time over which repeated denials are merged into one event, in milliseconds.
 const foldFor = 10 * minuteMS
 
 // Answered records the denials among the answers. Peeks and dry runs deny nobody, and a charge is for a request that was served.
@@ -33,8 +33,8 @@ func (l *Log) Answered(checks []node.Check, answers []node.Answer) {
 	var logged []Event
 	func() {
 		l.mu.Lock()
-		defer l.mu.Unlock() // front ends recover from panics
-		// Read before the lock, the time could go back from one call to the next, which would end a fold.
+		defer l.mu.Unlock() // deferred, because the process survives a panic here
+		// Read the clock under the lock. Otherwise time could go backwards between calls, and deny would start a new event.
 		now := time.Now().UnixMilli()
 		var st *stream
 		for i := first; i < len(answers); i++ {
@@ -122,13 +122,14 @@ func foldOf(st *stream, c *node.Check, a *node.Answer, reason uint8, shadow bool
 	if shadow {
 		fold++
 	}
-	if a.Kind != node.Quota { // whose FillTime is the length of the present period
+	if a.Kind != node.Quota { // a quota's FillTime varies with the length of the period
 		fold = fold*odd + uint64(a.FillTime)
 	}
 	return fold
 }
 
-// wasRefused reports whether the same denial was refused a moment ago, and remembers this one. It needs the lock.
+// wasRefused reports whether a denial with this hash was recently dropped for lack of memory, and remembers this one.
+// The caller holds l.mu.
 func (l *Log) wasRefused(fold uint64) bool {
 	if l.refused == nil {
 		l.refused = new([1024]uint64)
@@ -156,7 +157,7 @@ func concealed(set *limits.Set, limit, key string) string {
 	return key
 }
 
-// roundDurations shortens what time.Duration writes.
+// roundDurations drops zero units from a formatted duration, so 1h0m0s becomes 1h.
 var roundDurations = strings.NewReplacer("h0m0s", "h", "m0s", "m")
 
 func inlineParameters(l bucket.Limit) string {
@@ -177,7 +178,7 @@ func inlineParameters(l bucket.Limit) string {
 	return fmt.Sprintf("rate %d/%v, burst %d", tokens, per, l.Burst())
 }
 
-// Decided records the lockout or the pause that a take has begun. In shadow mode, neither denies anybody.
+// Decided records the lockout or the pause that a take has begun. It skips limits in shadow mode, where neither is enforced.
 func (l *Log) Decided(rule *limits.Rule, plan string, t *bucket.Take, o *bucket.Outcome) {
 	if !o.LockBegan || rule.Shadow {
 		return
@@ -189,7 +190,7 @@ func (l *Log) Decided(rule *limits.Rule, plan string, t *bucket.Take, o *bucket.
 	l.add(rule.Name, kind, &record{key: t.Key, plan: plan, amount: time.Now().Add(o.LockedFor).UnixMilli()})
 }
 
-// Reached records a threshold.
+// Reached records that the usage of a quota has reached a notify_at percentage.
 func (l *Log) Reached(limit, key, plan string, percent int, quota int64, usage bucket.Usage) {
 	l.add(limit, Threshold, &record{key: key, plan: plan, percent: int16(percent), amount: usage.Used, burst: quota, text: usage.Period.String()})
 }
@@ -212,7 +213,7 @@ func (l *Log) add(limit string, kind Type, r *record) {
 	}
 }
 
-// eventOf needs the lock.
+// eventOf converts a record to an Event with its id and node. The caller holds l.mu.
 func (l *Log) eventOf(r *record, st *stream) Event {
 	e, boot := r.event(st), l.config.Boot
 	if at := slices.IndexFunc(l.runs, func(run run) bool { return r.id <= run.Head }); at >= 0 {

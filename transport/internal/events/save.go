@@ -10,12 +10,12 @@ import (
 	"github.com/tokenring/tokenring/transport/internal/survey"
 )
 
-// A node keeps its events in one file of its data directory: a header, and then one record for each event, all in JSON. While it
-// runs, the header says so, and the file has the events of earlier runs. So the next run knows of a crash, and loses only the events
-// of the run that has crashed.
+// A node keeps its events in one file of its data directory: a header, and then one JSON record per event. While the
+// node runs, Running is set and the file has only the events of earlier runs. So the next run can detect a crash, and
+// loses only the events of the crashed run.
 
 type header struct {
-	Running  uint64             `json:"running,omitempty"` // boot
+	Running  uint64             `json:"running,omitempty"` // incarnation of the running process; 0 once it has saved its events
 	Events   int                `json:"events"`
 	Begins   time.Time          `json:"begins"`
 	Runs     []run              `json:"runs"`
@@ -76,7 +76,7 @@ func (l *Log) Save() [][]byte {
 	return l.encode(h)
 }
 
-// numberHeld gives the records that are held back their positions.
+// numberHeld gives all held-back records their sequence numbers.
 func (s *store) numberHeld() {
 	for i := range s.pools {
 		for _, g := range s.pools[i].groups {
@@ -89,7 +89,7 @@ func (s *store) numberHeld() {
 	}
 }
 
-// encode returns a header with the events of its runs. It needs the lock.
+// encode returns the records of the file: h, and then the events of h.Runs. The caller holds l.mu.
 func (l *Log) encode(h header) [][]byte {
 	var head uint64
 	if n := len(h.Runs); n > 0 {
@@ -117,12 +117,12 @@ func (l *Log) encode(h header) [][]byte {
 		}
 	}
 	h.Events = len(all) - 1
-	all[0], _ = json.Marshal(h) // nor for this one
+	all[0], _ = json.Marshal(h) // cannot fail for this type
 	return all
 }
 
-// Restore takes over the records of the file that an earlier run has left, before the first check. If they are missing or damaged,
-// it takes none, and the feed reports the loss.
+// Restore loads the records that an earlier run has saved. Call it before the first check. If they are missing or
+// damaged, it loads none, and the feed reports the loss.
 func (l *Log) Restore(records [][]byte) error {
 	lost := func(boot uint64) {
 		l.config.Cluster.Remember(survey.Departure{Node: l.config.Node, Boot: boot, At: time.Now()})
@@ -169,7 +169,7 @@ func decode(records [][]byte) (h header, events []saved, err error) {
 	if h.Events != len(records)-1 || h.Running == 0 && len(h.Runs) == 0 {
 		return h, nil, errors.New("records are missing")
 	}
-	unknown := func(kind Type) bool { return !slices.Contains(types[:], kind) } // of a later release
+	unknown := func(kind Type) bool { return !slices.Contains(types[:], kind) } // written by a later release
 	h.Losses = slices.DeleteFunc(h.Losses, func(l savedLoss) bool { return unknown(l.Type) })
 	events = make([]saved, len(records)-1)
 	for i := range events {
@@ -180,7 +180,7 @@ func decode(records [][]byte) (h header, events []saved, err error) {
 	return h, slices.DeleteFunc(events, func(e saved) bool { return unknown(e.Type) }), nil
 }
 
-// restore adds a saved event behind the others. It may have less room than it had.
+// restore appends a saved event. It may evict others, since the memory budget may be smaller than in the last run.
 func (s *store) restore(e *saved) {
 	st, r := s.stream(e.Limit, e.Type), recordOf(&e.Event)
 	r.id = e.Number

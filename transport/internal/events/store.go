@@ -7,16 +7,15 @@ import (
 
 // This file bounds the memory of events. Each type has a fixed part of it, so denials never displace the other types.
 //
-// Within a type, the records of one limit and one minute form a group. If there is no room, the largest group loses its newest
-// records. A flood is the largest group, so it only loses its own keys. Once a group has had to refuse a record, it counts as
-// many times larger, so a flood that lasts for hours does not wear down the ordinary minutes either. Thresholds are for consumers
-// that poll, so there the oldest go first.
+// Within a type, the records of one limit and one minute form a group. When memory is full, the largest group loses its newest
+// records, so a flood only evicts its own events. A group that has overflowed counts as floodWeight times its size, so that hours
+// of flooding do not evict ordinary minutes either. Threshold events are evicted oldest first, since their consumers poll.
 
 const (
 	minuteMS    = 60_000
 	floodWeight = 16
 
-	// Bytes beside texts. A record has a pointer in its group, and may have an entry in store.open.
+	// Memory per record and per group, excluding strings. A record also has a pointer in its group, and may have an entry in store.open.
 	recordBytes = 128 + 16 + 48
 	groupBytes  = 96
 )
@@ -35,12 +34,13 @@ type stream struct {
 	kind    Type
 	seed    maphash.Seed
 	pool    *pool
-	current [2]*group // those of the last minute, by lane
+	current [2]*group // the groups of the latest minute, by lane
 	lost    loss
 	used    int64 // when it last got or lost a record
 }
 
-// A lane separates the keys that a flood denies once from those that are denied again, which are more likely to be customers.
+// A lane selects one of a minute's two groups. In a flood, keys that are denied repeatedly get their own group, since
+// they are more likely to be customers.
 type lane int
 
 const (
@@ -52,7 +52,7 @@ const (
 type loss struct {
 	From int64  `json:"from"`
 	To   int64  `json:"to"`
-	Seq  uint64 `json:"seq"` // the highest among them
+	Seq  uint64 `json:"seq"` // the highest sequence number of a dropped record
 }
 
 type group struct {
@@ -61,7 +61,7 @@ type group struct {
 	records []*record // the oldest first
 	bytes   int64
 	newest  uint64 // the highest seq
-	held    int    // records without one
+	held    int    // how many records have no seq yet
 	flooded bool
 }
 
@@ -77,7 +77,7 @@ type store struct {
 	pools   [len(types)]pool
 	streams map[string]*[len(types)]stream // by limit
 	open    latest
-	seq     uint64 // the last number that was given out
+	seq     uint64 // the last sequence number that was assigned
 }
 
 func newStore(budget int64) *store {
@@ -116,10 +116,11 @@ func (st *stream) refuses(l lane, now int64) bool {
 	return g != nil && g.flooded && g.minute == now/minuteMS
 }
 
-// bytes allows for the size classes of the allocator. The name of the plan belongs to the limit.
+// bytes estimates the memory of a record, including the allocator's rounding. The plan name is shared with the limit,
+// so it does not count.
 func (r *record) bytes() int64 { return recordBytes + int64(len(r.key)+len(r.text))*9/8 + 16 }
 
-// add stores a record that has its numbers, unless there is no room for it.
+// add stores a record whose id and seq are set. It returns false if there is no room.
 func (s *store) add(st *stream, l lane, r *record) bool {
 	p := st.pool
 	g := st.current[l]
@@ -128,7 +129,7 @@ func (s *store) add(st *stream, l lane, r *record) bool {
 		g = &group{stream: st, minute: r.time / minuteMS}
 		st.current[l] = g
 	}
-	// One minute leaves room for the next, in which the flood may be over.
+	// Cap the share of a single minute, so that a flood leaves room for the next.
 	if most := p.budget / [...]int64{anyKey: 2, repeatedKey: 8}[l]; g.bytes+size > most && st.kind != Threshold {
 		g.flooded = true
 	}
@@ -156,7 +157,7 @@ func (s *store) add(st *stream, l lane, r *record) bool {
 	return true
 }
 
-// victim returns the group that has to make room. The pool must not be empty.
+// victim returns the group to evict from. The pool must not be empty.
 func (p *pool) victim() *group {
 	victim := p.groups[0]
 	if victim.stream.kind != Threshold {
@@ -169,7 +170,7 @@ func (p *pool) victim() *group {
 	return victim
 }
 
-// evict drops a part of a group, so that the search for a victim is seldom needed.
+// evict drops an eighth of a group at once, to amortize the search for a victim.
 func (s *store) evict(g *group) {
 	n := (len(g.records) + 7) / 8
 	gone, kept := g.records[len(g.records)-n:], g.records[:len(g.records)-n]
@@ -188,7 +189,8 @@ func (s *store) evict(g *group) {
 	}
 }
 
-// release takes a record out of the accounts, and returns a seq that no cursor has passed without it.
+// release removes a record from the memory accounting and from s.open. It returns the sequence number under which to
+// report the loss, which is a new one if the record was held back.
 func (s *store) release(g *group, r *record) (seq uint64) {
 	g.bytes, g.stream.pool.bytes = g.bytes-r.bytes(), g.stream.pool.bytes-r.bytes()
 	s.open.remove(r)
@@ -213,7 +215,7 @@ func (st *stream) lose(from, to int64, seq uint64) {
 	st.pool.dropped++
 }
 
-// expire forgets what has ended before a time, and the denials that nothing continues any more.
+// expire drops the groups whose events all ended before the given time, and prunes s.open.
 func (s *store) expire(before, now int64) {
 	for i := range s.pools {
 		p := &s.pools[i]

@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-// Some callers verify the certificate only after the handshake, and then close the connection without an alert. But so do
-// health checks, and connection pools that have opened too many. Those end TLS properly or reset the connection, whereas nginx
-// and Node.js just drop it. For other callers, these constants tell the cases apart.
+// Some callers verify the certificate only after the handshake, and reject it by closing the connection without an
+// alert. Health checks and connection pools also close unused connections, but with a close_notify or a reset, whereas
+// nginx and Node.js send neither. For other callers, the thresholds below tell a rejection from a harmless close.
 const (
-	// promptly is within how long of its first byte such a caller closes the connection.
+	// promptly is how soon after its first byte a connection must close to count as a rejected certificate.
 	promptly = 2 * time.Second
-	// servedFor is for how long one request shows that some caller at an address accepts the certificate.
+	// servedFor is how long an address is assumed to accept the certificate after it has sent a request.
 	servedFor = 10 * time.Second
 	// mostSpares is how many unused connections a working pool may drop at once, as when its process exits.
 	mostSpares = 32
@@ -24,7 +24,7 @@ const (
 	mostCallers = 1024
 )
 
-// callers remembers how the latest connections from each address have begun.
+// callers tracks, per address, whether recent connections have sent a request or were closed unused.
 type callers struct {
 	mu    sync.Mutex // guards known
 	known map[netip.Addr]*caller
@@ -32,7 +32,7 @@ type callers struct {
 
 type caller struct {
 	served           time.Time // when a connection last brought its first request
-	spares           int       // how many dropped connections its requests still excuse
+	spares           int       // how many more dropped connections are tolerated; each served one adds 1
 	closes, timeouts tally
 }
 
@@ -55,7 +55,7 @@ func (t *tally) add(window time.Duration) int {
 type ending struct {
 	cause     Cause
 	completed bool // the handshake was complete
-	dropped   bool // as in conn
+	dropped   bool // closed without a TLS close_notify or a TCP reset
 }
 
 func (cs *callers) of(addr netip.Addr) *caller {
@@ -92,8 +92,8 @@ func (cs *callers) hangUp(addr netip.Addr, e ending) bool {
 	return !mayBeProbe || closes > mostProbes
 }
 
-// excuseDrop reports whether a working caller can account for one more dropped connection. That has bounds, since another
-// program at the same address may have the wrong CA.
+// excuseDrop reports whether to tolerate one more dropped connection from an address that also sends requests. The
+// tolerance is bounded, since another program at that address may have the wrong CA.
 func (c *caller) excuseDrop(completed bool) bool {
 	if c.spares == 0 {
 		return false

@@ -24,14 +24,15 @@ var probe = []byte("GET /readyz?probe ")
 // ownRequest matches the first bytes of a node's callers: a path of its HTTP APIs, HTTP/2, a PROXY header, or a Redis command.
 var ownRequest = regexp.MustCompile(`^([A-Z]+ /(v1/|json |readyz|health|metrics)|PRI \* |PROXY |\r\n\r\n\x00|\*\d+\r\n)`)
 
-// stray is the metric's cause for other plain text, which neither the log nor doctor reports.
+// stray is the metric label for plain text that ownRequest does not match, as from a scanner. Neither the log nor
+// tokenring doctor reports it.
 const stray = "stray"
 
 // A Port describes a client port.
 type Port struct {
 	Name string      // the label of the metric
 	TLS  *tls.Config // nil if it speaks plain text
-	// PlainOnLoopback says that its own host may use plain text in spite of TLS.
+	// PlainOnLoopback says that loopback clients may use plain text although the port has TLS.
 	PlainOnLoopback bool
 	// OnFirst also gets the first bytes of each connection. It may be nil.
 	OnFirst func(peer net.Addr, first []byte)
@@ -55,7 +56,7 @@ func (m *Monitor) Listen(l net.Listener, p Port) net.Listener {
 		causes = []Cause{UnexpectedTLS}
 	}
 	for _, cause := range causes {
-		m.total.WithLabelValues(p.Name, string(cause)) // increase() misses what a series appears with
+		m.total.WithLabelValues(p.Name, string(cause)) // start at 0, since PromQL's increase() misses the first value of a series
 	}
 	return &Listener{Listener: l, port: p, monitor: m}
 }
@@ -79,10 +80,10 @@ type conn struct {
 	net.Conn
 	owner   *Listener
 	begun   bool      // the first bytes have arrived
-	pending bool      // they began a handshake, of which FirstRead has yet to tell
-	since   time.Time // when they arrived
+	pending bool      // a TLS handshake has begun, and FirstRead has not reported its result
+	since   time.Time // when the first bytes arrived
 	dropped bool      // the caller has closed the socket without first ending TLS, and without a reset
-	name    string    // by which the caller has called the node (SNI); "" for an address
+	name    string    // the server name (SNI); "" if the caller has dialed an IP address
 
 	reset     atomic.Bool // a write has failed
 	responded atomic.Bool // a write has begun
@@ -96,13 +97,14 @@ func (c *conn) Read(into []byte) (int, error) {
 	if !c.begun && n > 0 {
 		c.begin(into[:n])
 	}
-	if err == io.EOF { // TLS does not read on after a close_notify
+	if err == io.EOF { // so there was no close_notify, after which TLS stops reading
 		c.dropped = !c.reset.Load()
 	}
 	return n, err
 }
 
-// Write notes a reset, which a later read would take for the end of the stream. A gRPC server writes before it reads.
+// Write records a TCP reset, because the next read would then see only EOF. This matters for gRPC servers, which write
+// before they read.
 func (c *conn) Write(data []byte) (int, error) {
 	if c.owner.port.TLS != nil && !c.responded.Load() {
 		c.responded.Store(true)
@@ -169,7 +171,8 @@ func (l *Listener) fail(cause Cause, from netip.Addr, err error) {
 	l.monitor.fail(kind{l.port.Name, cause}, from, err)
 }
 
-// NotingNames returns settings that let a Listener know by which name each caller has called the node. It returns nil for nil.
+// NotingNames returns a copy of settings that records the server name (SNI) of each connection for its Listener. It
+// returns nil for nil.
 func NotingNames(settings *tls.Config) *tls.Config {
 	if settings == nil {
 		return nil
@@ -190,8 +193,8 @@ func (c *conn) hasName() bool {
 	return err != nil || own.Leaf.VerifyHostname(cmp.Or(c.name, identity.Peer(c.LocalAddr()).Unmap().String())) == nil
 }
 
-// FirstRead takes the result of the first read through TLS, which is nil if data has arrived, or the error of a handshake. It ignores
-// later calls, plain text, and connections that are not from a Listener.
+// FirstRead records the outcome of a TLS connection. err is that of the handshake or the first read, or nil if data has
+// arrived. It ignores later calls, plain text, and connections that are not from a Listener.
 func FirstRead(of net.Conn, err error) {
 	c := connBelow(of)
 	if c == nil || !c.pending {
@@ -221,8 +224,8 @@ func (c *conn) hangUp(completed bool) {
 	}
 }
 
-// Refused takes the error of a check. A client certificate is optional, so its lack shows only when the caller is refused.
-// l may be nil.
+// Refused counts a refused check as NoClientCert if a client certificate could have admitted the caller. The
+// certificate is optional, so the handshake itself has succeeded. l may be nil.
 func (l *Listener) Refused(e identity.Evidence, err error) {
 	isDirect := e.Peer.IsValid() && len(e.ForwardedFor) == 0 // a proxy's certificate would not help its clients
 	if l == nil || l.port.TLS == nil || !isDirect || e.Certified || e.Authorization != "" {

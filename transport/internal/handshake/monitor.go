@@ -1,5 +1,5 @@
-// Package handshake notices callers that cannot use a client port because their TLS settings do not match the node's. Most of
-// them fail open without a word, so the node has to say it.
+// Package handshake detects callers that cannot use a client port because their TLS settings do not match the node's.
+// Most of them fail open silently, so the node has to report it.
 //
 //	Listener ── first bytes ──┐
 //	server ── FirstRead ──────┼──> Monitor ──> log, metric, report
@@ -45,7 +45,7 @@ type kind struct {
 }
 
 type history struct {
-	minutes      [countedMinutes]struct{ number, count int } // since Monitor.begin; the index is the number modulo the length
+	minutes      [countedMinutes]struct{ number, count int } // ring buffer of failures per minute; number counts minutes since Monitor.begin
 	last, logged time.Time
 	from         netip.Addr
 }

@@ -37,7 +37,7 @@ type conn struct {
 	in, out transfer
 }
 
-// A transfer is the running Read or Write of a connection. A closure in its place would be allocated for each call.
+// A transfer is the state of the Read or Write in progress. It avoids allocating a closure for each call.
 type transfer struct {
 	mu    sync.Mutex // held for the whole call, as package net does
 	data  []byte

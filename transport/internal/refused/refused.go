@@ -1,4 +1,5 @@
-// Package refused notices services whose checks are refused. Most of them fail open, so the node has to say it.
+// Package refused detects services whose checks are refused for lack of a permission. Most of them fail open, so the
+// node has to report it.
 //
 // A service differs from a scanner in that it repeats itself: it sends checks from one address with one credential.
 package refused
@@ -22,10 +23,10 @@ import (
 
 const (
 	quietAfter  = time.Minute     // for how long a caller is reported, and how long the log waits between two lines of a kind
-	forgetAfter = 5 * time.Minute // the pause that ends a run of refusals
+	forgetAfter = 5 * time.Minute // a series of refusals ends after this long without one
 
 	maxSources     = 1024
-	maxCredentials = 32 // of one source, so that guesses displace nothing of another source
+	maxCredentials = 32 // per source, so that guessing tokens cannot evict other sources
 	evictionSample = 8
 )
 
@@ -40,7 +41,8 @@ type Monitor struct {
 
 	mu      sync.Mutex // guards what follows
 	sources map[source]*history
-	// The two kinds of line are limited separately, so that strays cannot keep a service out of the log.
+	// When a one-off and a repeated refusal were last logged. They are throttled separately, so that scanners cannot keep
+	// a service out of the log.
 	loggedStray, loggedService time.Time
 }
 
@@ -51,11 +53,11 @@ type source struct {
 
 type history struct {
 	runs map[uint64]run // by the result of Monitor.runOf
-	best run            // the latest run of a service, or else the longest of the last minute
-	from netip.Addr     // of best
+	best run            // the latest run that has reached checkup.Repeats, or else the longest recent one
+	from netip.Addr     // the address of the caller in best
 }
 
-// A run counts refusals up to checkup.Repeats.
+// A run is a series of refusals with the same source and credential. Its count stops at checkup.Repeats.
 type run struct {
 	count int
 	last  time.Time
@@ -103,7 +105,8 @@ func (m *Monitor) Add(c Call) {
 	}
 }
 
-// runOf tells the runs of one source apart. A scanner guesses credentials and limits, so each guess has its own run.
+// runOf hashes a call's credential and, if its limit is undefined, that name. So the guesses of a scanner are counted
+// separately, and never look like a service.
 func (m *Monitor) runOf(c Call) uint64 {
 	guess := ""
 	if len(c.Limits) > 0 && !slices.ContainsFunc(c.Limits, m.Defined) {
@@ -127,7 +130,7 @@ func (m *Monitor) count(c Call) (isService, logs bool) {
 		makeRoom(h.runs, maxCredentials)
 	}
 	r = run{min(r.length()+1, checkup.Repeats), time.Now()}
-	if c.Stream { // only a client opens one, and it pauses before the next
+	if c.Stream { // report at once: only a real client opens a stream, and it backs off between attempts
 		r.count = checkup.Repeats
 	}
 	h.runs[credential] = r
@@ -147,8 +150,7 @@ func (m *Monitor) count(c Call) (isService, logs bool) {
 	return isService, logs
 }
 
-// makeRoom deletes the shortest of some random entries from a full map. So a caller that has come twice outlasts any number that
-// come once.
+// makeRoom evicts from a full map the entry with the fewest refusals in a random sample. So repeated callers outlast one-off ones.
 func makeRoom[K comparable, V interface{ length() int }](all map[K]V, size int) {
 	if len(all) < size {
 		return
@@ -163,7 +165,8 @@ func makeRoom[K comparable, V interface{ length() int }](all map[K]V, size int) 
 	delete(all, slices.MinFunc(sample, func(a, b K) int { return all[a].length() - all[b].length() }))
 }
 
-// Recent returns the callers with the most refusals, the last within a minute, up to one more than a finding names. It is never nil.
+// Recent returns the callers that were refused in the last minute, most refusals first. It returns up to
+// checkup.MaxCallers+1, so that a finding can say "and others". The result is never nil.
 func (m *Monitor) Recent() []report.RefusedCaller {
 	m.mu.Lock()
 	defer m.mu.Unlock()

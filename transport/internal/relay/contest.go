@@ -7,40 +7,41 @@ import (
 )
 
 const (
-	// patience is how long a round waits for its subject. A lost packet costs TCP 200 ms, and so makes one round late.
+	// patience is how long a round waits for the probe on the path under test. It covers one TCP retransmission (200 ms),
+	// so a lost packet makes only one round late.
 	patience = 400 * time.Millisecond
-	// largeEvery is how often a probe spans several packets. Small ones show loss better, since no later packet reveals it.
+	// Every largeEvery-th probe spans several packets. Small probes show loss better, since no later packet triggers a fast retransmit.
 	largeEvery = 5
 
-	// Some callers, such as Envoy, allow much less than the node's timeout. A busy host misses that now and then by any way. So
-	// the subject is late for them only if it lags behind the control by leastLag in so many rounds in a row.
+	// Some callers, such as Envoy, have a much shorter timeout than the node, which a busy host sometimes misses on any path. So
+	// missing it counts only if the path under test is leastLag slower than the control for laggingRounds rounds in a row.
 	leastLag      = 5 * time.Millisecond
 	laggingRounds = 10
 )
 
-// A contest compares two ways to the peer port of a member. Each round sends a probe over both at the same moment, so that a
-// member which is slow itself delays both alike, and so does a pause of this node.
+// A contest compares two network paths to a member's peer port: the one under test (subject) and a control. Each round
+// probes both at the same moment, so that a slow member or a stall of this node delays both alike.
 type contest struct {
 	subject, control *lane
 	slowAfter        time.Duration
-	missed           time.Duration // the shortest timeout that work has missed
+	missed           time.Duration // the shortest timeout that checks or replication have missed
 	rounds, lagging  int
 
 	end     context.CancelFunc
 	running sync.WaitGroup
 }
 
-// A finding is what a round says about the subject.
+// A finding is the result of a probe round for the path under test.
 type finding int
 
 const (
-	timely finding = iota // or not much later than the control
+	timely finding = iota // in time, or not much later than the control path
 	late
-	void   // the control was late
+	void   // inconclusive, since the control path was late
 	better // only the control was late
 )
 
-// startContest opens both ways. It returns nil if the control does not open.
+// startContest opens a connection over each of the two paths. It returns nil if the control path does not open.
 func (m *Mesh) startContest(x *member, missed time.Duration, subject, control attempt) *contest {
 	ctx, end := context.WithCancel(x.life)
 	c := &contest{subject: newLane(), control: newLane(), slowAfter: m.slowAfter(), missed: missed, end: end}
@@ -53,8 +54,8 @@ func (m *Mesh) startContest(x *member, missed time.Duration, subject, control at
 	return c
 }
 
-// slowAfter returns the round trip above which work is at risk: a multi-limit check needs two within the timeout. With a long
-// timeout, the heartbeats of replication set the bound.
+// slowAfter returns the round-trip time above which a path counts as slow. That is half the timeout, since a
+// multi-limit check needs two round trips. With a long timeout, the heartbeats of replication set the bound.
 func (m *Mesh) slowAfter() time.Duration {
 	return min(max(m.config.Timeout/2, 10*time.Millisecond), heartbeatEvery)
 }
@@ -64,7 +65,7 @@ func (c *contest) close() {
 	c.running.Wait()
 }
 
-// awaitControl reports whether the control opens, or responds after a void round.
+// awaitControl waits until the control path has opened or has answered its pending probe, and reports whether it has.
 func (c *contest) awaitControl() bool {
 	_, ok := c.control.await(time.Now().Add(openTime))
 	return ok
@@ -93,7 +94,7 @@ func (c *contest) round() finding {
 	return timely
 }
 
-// controlRound sends a probe over the control, and returns its round trip if that would do for a check.
+// controlRound probes the control path, and returns the round-trip time. ok is false if that is too slow for a check.
 func (c *contest) controlRound() (took time.Duration, ok bool) {
 	begin := time.Now()
 	c.control.send(c.isLarge())
@@ -104,11 +105,11 @@ func (c *contest) controlRound() (took time.Duration, ok bool) {
 
 func (c *contest) isLarge() bool { return c.rounds%largeEvery == 0 }
 
-// A lane is one way of a contest, with one probe in flight at most. Opening it counts as the first probe.
+// A lane is the connection over one path of a contest, with at most one probe in flight. Opening it counts as the first probe.
 type lane struct {
-	probes    chan bool      // whether the next one is large; holds one
-	responses chan time.Time // holds one; closed when the lane has failed
-	busy      bool           // a response is due
+	probes    chan bool      // requests a probe, a large one if true; capacity 1
+	responses chan time.Time // arrival times; capacity 1; closed when the connection has failed
+	busy      bool           // a probe is in flight
 }
 
 func newLane() *lane {

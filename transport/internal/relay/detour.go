@@ -12,40 +12,40 @@ import (
 )
 
 const (
-	maxAlternatives = 4 // that one search tries
+	maxAlternatives = 4 // paths that one search for a detour tries
 
-	// An alternative does better if the present way is late in so many rounds of a contest.
+	// An alternative path wins if the current one is late in lateRounds probe rounds within contestTime.
 	lateRounds  = 3
 	contestTime = 3 * time.Second
 
-	// It then has to pass more rounds alone. If all links of a member lose packets, it would otherwise win by luck now and then.
+	// The winner must then pass further probes. If all links of a member lose packets, it could otherwise win by luck.
 	confirmRounds = 200
 	confirmTime   = 300 * time.Millisecond
 
-	// The hold-down ends early if the link has worked for provenTime, and then does better than the relay twice within that time.
-	// The relay has keys and replicas itself, so its failure can cut off both the owner and the replica of a key.
+	// A detour ends early if the direct link has worked for provenTime, and then beats the relay twice within that time.
+	// The relay also stores buckets, so its failure could cut off both the owner and the replica of a key.
 	provenTime = time.Second
 
 	roundEvery      = 50 * time.Millisecond // between two rounds
 	longestHoldDown = 8 * time.Minute
 )
 
-// direct stands for the direct way, in place of the boot of a relay.
+// direct is used in place of a relay's incarnation to mean the direct path.
 const direct uint64 = 0
 
 // A detour is the state of a member whose link is slow. The lock of the mesh guards it.
 type detour struct {
 	via      uint64        // the relay of all connections, or direct
-	missed   time.Duration // the shortest timeout that work has missed since the last search began, or 0
-	seeker   worker        // looks for a better way
+	missed   time.Duration // the shortest timeout that a request has missed since the last search began, or 0
+	seeker   worker        // searches for a faster path
 	returner worker        // tests the slow link until it has recovered
 
-	cause    time.Duration // the timeout that the direct way has missed
-	holdDown time.Duration // for the next return, if that is longer than usual
-	returned time.Time     // when connections last went back to the direct way
+	cause    time.Duration // the missed timeout that has led to the detour
+	holdDown time.Duration // overrides the constant holdDown if it is longer: see awaitRecovery
+	returned time.Time     // when connections last returned to the direct path
 }
 
-// Late says that a boot has not responded to checks or replication within a timeout. It does not block.
+// Late records that the member with this incarnation has not responded to checks or replication within a timeout. It does not block.
 func (m *Mesh) Late(boot uint64, timeout time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -61,13 +61,13 @@ func (m *Mesh) Late(boot uint64, timeout time.Duration) {
 	x.detour.missed = min(x.detour.missed, timeout)
 }
 
-// seekDetour moves the connections to a member to another way, if one does better than the present one.
+// seekDetour probes other paths to a member, and moves the connections to one that is faster than the current path.
 func (m *Mesh) seekDetour(x *member) {
 	m.mu.Lock()
 	missed := x.detour.missed
 	x.detour.missed = 0
 	moves, ways := x.moves, m.alternatives(x)
-	pause := retest * time.Duration(1+len(m.members)/8) // in an overload, each node searches for all members
+	pause := retest * time.Duration(1+len(m.members)/8) // grows with the cluster, since in an overload every node probes every member
 	m.mu.Unlock()
 	for _, via := range ways {
 		found := m.challenge(x, via, missed)
@@ -91,7 +91,8 @@ func (x *member) mayBeBroken() bool {
 	return !x.dialed.works() && !judged
 }
 
-// alternatives returns some ways to a member other than the present one, the most promising first. The lock is held.
+// alternatives returns a few relays (or direct) that could replace the current path to a member, the most promising
+// first. The lock is held.
 func (m *Mesh) alternatives(x *member) []uint64 {
 	var prompt, doubtful []uint64
 	for boot, other := range m.members {
@@ -121,7 +122,8 @@ func (x *member) mayRelay() bool {
 	return l != nil && l.relays && !x.Leaving
 }
 
-// challenge compares the present way to a member with an alternative. The finding is void if that is no use.
+// challenge compares the current path to a member with the one through via. It returns late if via is clearly better,
+// timely if the current path keeps up, and void if via is unusable.
 func (m *Mesh) challenge(x *member, via uint64, missed time.Duration) finding {
 	present := func(ctx context.Context) (net.Conn, error) { return m.DialPeer(ctx, x.Boot, x.Peer) }
 	c := m.startContest(x, missed, present, m.way(x, via, peerPort))
@@ -140,7 +142,7 @@ func (m *Mesh) challenge(x *member, via uint64, missed time.Duration) finding {
 		case late:
 			count++
 		case timely:
-			sleep(x.life, roundEvery) // or all rounds could fall between two bursts of a fault
+			sleep(x.life, roundEvery) // spread the probes out, so that they catch an intermittent fault
 		}
 	}
 	deadline = time.Now().Add(confirmTime)
@@ -152,7 +154,7 @@ func (m *Mesh) challenge(x *member, via uint64, missed time.Duration) finding {
 	return late
 }
 
-// way returns the attempt that connects to a port of a member through one relay, or directly to its peer port.
+// way returns a dial function for a port of a member through the relay via. With direct, it dials the peer port.
 func (m *Mesh) way(x *member, via uint64, to port) attempt {
 	return func(ctx context.Context) (net.Conn, error) {
 		if via == direct {
@@ -168,7 +170,7 @@ func (m *Mesh) way(x *member, via uint64, to port) attempt {
 	}
 }
 
-// replaceRelay moves a detour whose relay has failed to the one that opens a tunnel first. It returns that tunnel, or nil.
+// replaceRelay replaces the failed relay of a detour with the member that opens a tunnel first. It returns that tunnel, or nil.
 func (m *Mesh) replaceRelay(ctx context.Context, x *member, failed uint64) net.Conn {
 	type tunnel struct {
 		net.Conn
@@ -191,7 +193,7 @@ func (m *Mesh) replaceRelay(ctx context.Context, x *member, failed uint64) net.C
 	return first.Conn
 }
 
-// detourOf returns the relay of the connections to a member, which may be nil, or direct.
+// detourOf returns the relay through which connections to x go, or direct. x may be nil.
 func (m *Mesh) detourOf(x *member) uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -201,7 +203,7 @@ func (m *Mesh) detourOf(x *member) uint64 {
 	return x.detour.via
 }
 
-// move moves the connections to a member to another way, if a condition still holds. That is called with the lock.
+// move reroutes the connections to a member through via, if condition returns true. It calls condition with m.mu held.
 func (m *Mesh) move(x *member, via uint64, condition func() bool) {
 	m.mu.Lock()
 	if !condition() {
@@ -225,7 +227,8 @@ func (m *Mesh) move(x *member, via uint64, condition func() bool) {
 
 // awaitRecovery tests the slow link to a member, and returns once connections use it again.
 //
-// A link that is slow only under load passes these tests. If none has failed, the next detour therefore lasts twice as long.
+// A link that is slow only under load passes these tests, and would flap. So if no test has failed, the next detour
+// lasts twice as long.
 func (m *Mesh) awaitRecovery(x *member) {
 	m.mu.Lock()
 	if time.Since(x.detour.returned) > longestHoldDown {
@@ -251,14 +254,15 @@ func (m *Mesh) awaitRecovery(x *member) {
 	}
 }
 
-// retestDirect finds out whether the direct way to a member keeps up with its detour for some time, or until that fails.
+// retestDirect compares the direct path to a member with its detour for up to hold. It returns timely if the direct
+// path keeps up, late if it does not, and void if the detour fails or changes.
 func (m *Mesh) retestDirect(x *member, via uint64, hold, missed time.Duration) finding {
 	c := m.startContest(x, missed, m.way(x, direct, peerPort), m.way(x, via, peerPort))
 	if c == nil {
 		return void
 	}
 	defer c.close()
-	var won time.Time // when the direct way last did better
+	var won time.Time // when the direct path last beat the detour
 	for begin := time.Now(); time.Since(begin) < hold; sleep(x.life, roundEvery) {
 		found := c.round()
 		switch {

@@ -12,8 +12,8 @@ import (
 type attempt func(context.Context) (net.Conn, error)
 
 const (
-	// headStart is how long a direct connection is tried alone, where no link says whether it works. A probe of gossip
-	// leaves 180 ms for its connection.
+	// headStart is how long a direct dial runs before a tunnel is tried too, if no heartbeats show whether the port is
+	// reachable. A gossip probe allows 180 ms for connecting.
 	headStart = 50 * time.Millisecond
 	never     = time.Duration(1<<63 - 1)
 
@@ -23,8 +23,8 @@ const (
 	dialStagger  = 100 * time.Millisecond
 )
 
-// DialPeer connects to the peer port of a boot, through a tunnel if the link is broken or slow. Its error is that of the direct
-// connection. So it says that the port refuses connections only if no other member reaches the boot either.
+// DialPeer connects to the peer port of the node with the incarnation boot, through a tunnel if the link is broken or slow. If all
+// attempts fail, it returns the error of the direct one. So "connection refused" means that no other member reaches the node either.
 func (m *Mesh) DialPeer(ctx context.Context, boot uint64, addr string) (net.Conn, error) {
 	x := m.member(boot)
 	via := m.detourOf(x)
@@ -44,7 +44,7 @@ func (m *Mesh) DialPeer(ctx context.Context, boot uint64, addr string) (net.Conn
 	return conn, err
 }
 
-// dialPath is DialPeer without a detour. The member is nil if the boot is none.
+// dialPath is DialPeer without a detour. x is nil if the node is not a member.
 func (m *Mesh) dialPath(ctx context.Context, x *member, boot uint64, addr string) (net.Conn, error) {
 	directErr := make(chan error, 1)
 	unrelayed := func(ctx context.Context) (net.Conn, error) {
@@ -64,7 +64,7 @@ func (m *Mesh) dialPath(ctx context.Context, x *member, boot uint64, addr string
 	}
 	var conn net.Conn
 	switch {
-	case x == nil: // a probe of a node that is no member yet, or no more
+	case x == nil: // a probe of a node that is not yet, or no longer, a member
 		conn = race(ctx, headStart, unrelayed, relayed)
 	case m.isBroken(&x.peer):
 		conn = race(ctx, never, relayed, func(ctx context.Context) (net.Conn, error) {
@@ -102,15 +102,15 @@ func (m *Mesh) dial(ctx context.Context, addr string) (net.Conn, error) {
 		conn, err := m.config.Dial(ctx, addr)
 		if err != nil {
 			errs <- err
-			giveUp() // an answer such as a refusal holds for all attempts
+			giveUp() // an error such as "connection refused" applies to all attempts
 		}
 		return conn, err
 	}}, dialAttempts)...)
 	return result(ctx, conn, errs)
 }
 
-// dialMember is dial for the peer port of a member, which may be nil. A failure ends the link to it: a firewall may block new
-// connections and keep the open ones.
+// dialMember dials the peer port of x, which may be nil. A failure also closes the heartbeat link to x, since a
+// firewall may block new connections and keep the open ones.
 func (m *Mesh) dialMember(ctx context.Context, x *member, addr string) (net.Conn, error) {
 	begin := time.Now()
 	conn, err := m.dial(ctx, addr)
@@ -203,8 +203,8 @@ func race(ctx context.Context, stagger time.Duration, attempts ...attempt) (winn
 	}
 }
 
-// A peerTunnel hides why it has ended. A direct connection that is closed without an answer means that the member has
-// exited, whereas a tunnel also ends with a relay.
+// A peerTunnel replaces all I/O errors with errTunnelEnded. Callers take a closed connection to mean that the member
+// has exited, but a tunnel also closes when a relay fails.
 type peerTunnel struct{ net.Conn }
 
 var errTunnelEnded = errors.New("the relayed connection has ended")

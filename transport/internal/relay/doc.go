@@ -28,28 +28,28 @@
 // delay checks. If only the next node can connect, it is asked to call back. The destination serves a tunnel inside its
 // process, because its ports may be blocked. A tunnel ends with any link of its route.
 //
-// A relay serves only members that have passed the handshake of the peer port. A route consists of boots, and the relay
-// takes the address from its own list of members. It answers nothing in the name of the destination, so a dead node is
-// as silent as without a relay.
+// A relay serves only members that have passed the handshake of the peer port. A route lists incarnations ("boots" in
+// the code), and the relay takes the addresses from its own member list. It never responds on behalf of the
+// destination, so a dead node is as silent as without a relay.
 //
 // # When a link counts as broken
 //
-// A direct connection has to fail between two tunnels that open. A node that is dead, stalled or overloaded fails both
-// alike. Connections then move to tunnels, and move back when the link has worked for holdDown, so a link that flaps
-// moves them once.
+// A link is broken if a tunnel opens, a direct connection then fails, and another tunnel opens. That excludes a dead,
+// stalled or overloaded node, for which tunnels fail too. Connections then move to tunnels. They return when the link
+// has worked for holdDown, so a flapping link moves them only once.
 //
 // # When a link counts as slow
 //
-// Latency, packet loss and a wrong MTU let heartbeats pass while checks and replication time out. So a path is judged by that
-// work: when it is late, the node holds a contest between the present way and a detour through one other member. Both get the
-// same probes at the same moments. If only the present way is late, again and again, all connections move to the detour. They
-// return when the direct way has kept up with it for holdDown.
+// Latency, packet loss and a wrong MTU let heartbeats pass while checks and replication time out. After such a timeout,
+// the node compares the current path with a detour through one other member (a "contest"). Both get the same probes at
+// the same moments. If only the current path is repeatedly late, all connections move to the detour. They return when
+// the direct path has kept up with it for holdDown.
 //
 // Timeouts alone could not tell a slow link from a slow node, and a detour only adds to the load of a slow node. Such a member
 // is reported, and keeps its partitions: if it is slow from load, a failover would pass that load on.
 //
 // # Older nodes
 //
-// A node of 56d3547 or earlier answers heartbeats, so it can be the destination of a tunnel to its peer port. It neither
-// relays nor opens tunnels. A node of 72a1f5d relays, but takes no detour itself.
+// A node of v0.3.0 or earlier answers heartbeats, so it can be the destination of a tunnel to its peer port. It neither
+// relays nor opens tunnels. A node of v0.4.0 relays, but takes no detour itself.
 package relay

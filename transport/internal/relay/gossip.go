@@ -9,11 +9,11 @@ import (
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 )
 
-// Gossip passes through third nodes by itself, but only through one, and only for probes and rumors. Edits of limits need a
-// direct connection, and a node whose gossip port is blocked could not refute a rumor of its death.
+// Gossip has its own indirect routing, but only through one node, and only for probes and broadcasts. It still needs the relay:
+// edits of limits need a connection, and a node whose gossip port is blocked could not refute a report of its death.
 
-// DialGossip connects to the gossip port of a boot, directly or through a tunnel, whichever opens first. Gossip connects
-// when a probe by UDP has failed, so this is also how a blocked gossip port is found.
+// DialGossip connects to the gossip port of a node, directly or through a tunnel, whichever opens first. Gossip
+// connects when a UDP probe has failed, so this is also how a blocked gossip port is detected.
 func (m *Mesh) DialGossip(ctx context.Context, boot uint64, addr string) (net.Conn, error) {
 	x := m.member(boot)
 	if via := m.detourOf(x); via != direct { // the direct connection would open first, and may then lose large packets
@@ -40,8 +40,8 @@ func (m *Mesh) DialGossip(ctx context.Context, boot uint64, addr string) (net.Co
 	return result(ctx, conn, directErr)
 }
 
-// RelayPacket sends a packet to the gossip port of a boot through the mesh, and reports true, if the direct way is broken
-// or in doubt. The caller sends it directly in any case. It does not block.
+// RelayPacket relays a gossip packet to a node if the direct path is broken or suspect, and reports whether it has. The
+// caller also sends the packet directly in any case. It does not block.
 func (m *Mesh) RelayPacket(boot uint64, packet []byte) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -51,7 +51,7 @@ func (m *Mesh) RelayPacket(boot uint64, packet []byte) bool {
 	}
 	r, _ := m.lookUp(boot, true)
 	if r == nil {
-		r = x.gossip.route // the last one, while a survey runs
+		r = x.gossip.route // use the last known route while route discovery runs
 	}
 	m.send(r[1], &peerv1.Relay{Kind: peerv1.Relay_PACKET, Route: r, Packet: bytes.Clone(packet)})
 	return true
@@ -60,10 +60,10 @@ func (m *Mesh) RelayPacket(boot uint64, packet []byte) bool {
 // Gossip returns the packets and the streams that have been relayed to this node. The receiver closes each stream.
 func (m *Mesh) Gossip() (packets <-chan []byte, streams <-chan net.Conn) { return m.packets, m.streams }
 
-// Rerouted gets the gossip address of each member to which RelayPacket begins to relay.
+// Rerouted returns a channel that receives a member's gossip address when RelayPacket begins to relay to it.
 func (m *Mesh) Rerouted() <-chan string { return m.rerouted }
 
-// serveGossip lends a tunnel to gossip, and returns when it is closed.
+// serveGossip passes a tunnel to the gossip layer, and returns when the tunnel is closed.
 func (m *Mesh) serveGossip(conn *tied) {
 	select {
 	case m.streams <- conn:
@@ -79,13 +79,13 @@ func (m *Mesh) doubtGossip(x *member) {
 	m.wake(&x.gossipTester)
 }
 
-// testGossip tests the gossip port of a member, and if its link is broken, until that has healed.
+// testGossip tests the direct path to a member's gossip port. If the path is broken, it keeps testing until it has recovered.
 func (m *Mesh) testGossip(x *member) {
 	dial := func(ctx context.Context) (net.Conn, error) {
 		m.mu.Lock()
 		addr := x.Gossip
 		m.mu.Unlock()
-		if addr == "" { // it may be dead, and another program may have its address
+		if addr == "" { // the member may be dead, and another program may have its address
 			return nil, errNoRoute
 		}
 		return m.dial(ctx, addr)

@@ -5,20 +5,21 @@ import (
 	"time"
 )
 
-// A member is slow if its work has been late in slowSeconds different seconds, none more than slowGap after the one before, and
-// no detour has helped. That is longer than a failover or the search for a detour takes.
+// A member is slow if requests to it have timed out in slowSeconds different seconds, at most slowGap apart, and no
+// detour has helped. That is longer than a failover or the search for a detour takes.
 const (
 	slowSeconds = 5
 	slowGap     = 10 * time.Second
 )
 
-// shortTimeouts is how many timeouts far below that of the node count as one. A busy host misses such a one now and then.
+// shortTimeouts is how many very short deadlines must be missed within a second to count as one timeout. A busy host
+// misses a few anyway.
 const shortTimeouts = 10
 
 // A lateness is a series of timeouts of one member.
 type lateness struct {
 	seconds    int
-	last       time.Time // of the timeout that has raised seconds
+	last       time.Time // when seconds was last incremented
 	short      int       // short timeouts since shortSince
 	shortSince time.Time
 	logged     bool
@@ -51,7 +52,7 @@ func (x *member) isSlow() bool {
 	return reached && x.lateness.seconds >= slowSeconds && x.lateness.isRecent(time.Now())
 }
 
-// SlowMembers returns the sorted ids of the members that keep responding late, and to which no other way does better.
+// SlowMembers returns the sorted ids of the members that keep responding late, and to which no other path is faster.
 func (m *Mesh) SlowMembers() (ids []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -61,7 +62,7 @@ func (m *Mesh) SlowMembers() (ids []string) {
 		}
 	}
 	slices.Sort(ids)
-	return slices.Compact(ids) // two boots of a node have the same id
+	return slices.Compact(ids) // two incarnations of a node have the same id
 }
 
 // logIfSlow logs once that a member is slow.

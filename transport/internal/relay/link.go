@@ -16,11 +16,12 @@ import (
 
 const (
 	heartbeatEvery = 250 * time.Millisecond
-	// silence ends a link. Tunnels should be open before gossip can declare a member dead, which takes at least 1.2 s.
+	// silence is the read timeout of a link. Tunnels should be open before gossip can declare a member dead, which takes at least 1.2 s.
 	silence = 750 * time.Millisecond
-	// overdue keeps a link out of new routes. When one link ends by silence, all that have broken with it are overdue.
+	// A link that has been silent for overdue is left out of new routes. So when one link times out, all links that broke
+	// at the same moment are already excluded.
 	overdue = silence - heartbeatEvery - 50*time.Millisecond
-	// stallBeforeCrash is for how long after its last message the end of a member can be witnessed.
+	// stallBeforeCrash is how long a silent link is kept open after its last message, to see whether the member crashes.
 	stallBeforeCrash = 2 * time.Second
 
 	maxMessage  = 16 << 10 // bytes; the neighbors of a node take 8 each
@@ -37,7 +38,7 @@ type link struct {
 	relays bool // false for an older node, which may be sent only heartbeats
 	queue  chan *peerv1.Relay
 	writer worker    // sends the queue
-	heard  time.Time // of its last message; guarded by the lock of the mesh
+	heard  time.Time // when the last message arrived; guarded by Mesh.mu
 }
 
 // post queues a message, and does not block. Nothing changes the message afterwards. The lock is held.
@@ -71,8 +72,8 @@ func framed(conn net.Conn) *frame.Conn {
 	return c
 }
 
-// Serve serves a connection that another node has opened with Config.Greet, and returns when it has ended. A node that is no
-// member is not served: it may be one that gossip has yet to announce, so that is no error.
+// Serve serves a connection that another node has opened with Config.Greet, and returns when it has ended. For a node
+// that is not a member it returns nil at once, since gossip may not have announced that node yet.
 func (m *Mesh) Serve(boot uint64, conn net.Conn) error {
 	x := m.member(boot)
 	if x == nil {
@@ -97,7 +98,8 @@ func receiveFirst(conn net.Conn, c *frame.Conn) (*peerv1.Relay, error) {
 	return first, errors.Join(conn.SetReadDeadline(time.Now().Add(openTime)), c.Receive(first), conn.SetReadDeadline(time.Time{}))
 }
 
-// runLink keeps a link in one of the two fields of a member until it ends, and returns why it has ended.
+// runLink serves a link until it ends, and returns the cause. Meanwhile the link is stored in field, which is &x.dialed
+// or &x.accepted.
 func (m *Mesh) runLink(x *member, field **link, conn net.Conn, c *frame.Conn, relays bool) error {
 	l, dialed := &link{relays: relays, queue: make(chan *peerv1.Relay, queueLength), heard: time.Now()}, field == &x.dialed
 	l.life, l.end = context.WithCancel(x.life)
@@ -139,8 +141,8 @@ func (m *Mesh) runLink(x *member, field **link, conn net.Conn, c *frame.Conn, re
 	return err
 }
 
-// awaitClose closes a link that has gone silent once it is clear whether its member has crashed in a stall. That member has opened
-// the link, so it has nothing left to read there, and its machine closes the link in order instead of resetting it.
+// awaitClose keeps a silent inbound link open briefly, to detect a member that stalls and then crashes. This node
+// mostly just echoes heartbeats there, so the member has no unread data, and its kernel sends a FIN instead of a reset.
 func (m *Mesh) awaitClose(x *member, conn net.Conn) {
 	ctx, cancel := context.WithTimeout(m.life, stallBeforeCrash-silence)
 	defer cancel()
@@ -223,7 +225,7 @@ func (m *Mesh) receive(from *member, l *link, dialed bool, message *peerv1.Relay
 	default:
 		select {
 		case m.packets <- message.Packet:
-		default: // as UDP would
+		default: // drop the packet, as UDP would
 		}
 	}
 	return nil

@@ -26,18 +26,18 @@ type Config struct {
 	Boot uint64
 	// Dial opens a TCP connection. The context bounds only the attempt.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
-	// Greet does the handshake on a new connection to the peer port of a boot, and returns the connection to use. If relays
-	// is true, the other node passes it to Serve.
+	// Greet does the handshake on a new connection to the peer port of a node, and returns the connection to use. relays
+	// is true if that node supports relaying, and so passes its end to Serve.
 	Greet func(conn net.Conn, boot uint64) (greeted net.Conn, relays bool, err error)
 	// Accepts reports whether tunnels may end at this node.
 	Accepts func() bool
 	// ServePeer serves a tunnel to the peer port in the background, and then closes it.
 	ServePeer func(net.Conn)
-	// Reconnect replaces the lasting connections to a member, because DialPeer now takes another way. With broken, the
-	// old ones carry nothing any more.
+	// Reconnect replaces the long-lived connections to a member, because DialPeer now takes another path. broken means
+	// that the old ones no longer work.
 	Reconnect func(ctx context.Context, boot uint64, broken bool)
-	// Prober does the handshake on a new connection to the peer port of a boot. It returns a function that sends a probe, which
-	// changes nothing there, and waits for the response. A large probe and its response span several packets.
+	// Prober does the handshake on a new connection to the peer port of a node. It returns a function that sends a probe,
+	// which has no side effects, and waits for the response. A large probe and its response span several packets.
 	Prober  func(conn net.Conn, boot uint64) (probe func(large bool) error, err error)
 	Witness Witness       // may be nil
 	Timeout time.Duration // of a forwarded check
@@ -46,7 +46,7 @@ type Config struct {
 
 // A Witness tells the crash of a member from a firewall that rejects connections to it.
 type Witness interface {
-	// Closed is called when the machine of a member has closed a link in order. It does so after a crash, and a firewall does not.
+	// Closed is called when a member has closed a link with a FIN. The kernel of a crashed process sends one, and a firewall does not.
 	Closed(boot uint64)
 	// Greeted is called when the process has responded on a new connection.
 	Greeted(boot uint64)
@@ -66,7 +66,7 @@ type Mesh struct {
 	beater   worker
 	packets  chan []byte
 	streams  chan net.Conn
-	rerouted chan string // sent to with the lock
+	rerouted chan string // senders hold mu
 
 	mu      sync.Mutex // guards what follows, and all members and paths; not held while anything is sent
 	members map[uint64]*member
@@ -82,7 +82,7 @@ type member struct {
 	dialed, accepted *link // opened by this node and by the member; nil while closed
 	peer, gossip     path
 	through          map[uint64]bool // the relays that tunnels to its peer port have used since the last Reconnect
-	callbacks        chan struct{}   // holds one for each callback that is being opened
+	callbacks        chan struct{}   // semaphore for the connections that are being opened at the member's request
 	gossipTester     worker          // woken when the gossip port is in doubt
 	moves            uint64          // how often Reconnect was called
 	detour           detour
@@ -154,7 +154,7 @@ func (m *Mesh) newMember(named Member) *member {
 	return x
 }
 
-// member returns the member with a boot, or nil.
+// member returns the member with this incarnation, or nil.
 func (m *Mesh) member(boot uint64) *member {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -175,8 +175,8 @@ func (m *Mesh) background(f func()) {
 	}
 }
 
-// unrelayedAfter is how long a member must be out of reach before its link is reported without a relay. Gossip declares a
-// dead member dead sooner.
+// unrelayedAfter is how long a member must be unreachable, even through relays, before its link is reported as broken.
+// If the member had crashed, gossip would have declared it dead by then.
 const unrelayedAfter = 5 * time.Second
 
 // BrokenLinks returns the ports of living members to which this node cannot connect directly, or only too slowly,

@@ -12,7 +12,7 @@ import (
 const (
 	// holdDown is how long a broken link has to work before connections use it again.
 	holdDown = 15 * time.Second
-	// grace is how much longer than two tunnels a direct connection may take to open. It covers a retransmission.
+	// grace, plus twice the time that a tunnel took to open, is the timeout of a direct dial. It covers a retransmission.
 	grace = 350 * time.Millisecond
 
 	minPause = 10 * time.Millisecond // between attempts to open a link
@@ -20,12 +20,12 @@ const (
 	retest   = time.Second // between tests of a broken link
 )
 
-// A path is the way to one port of a member.
+// A path is the reachability of one port of a member.
 type path struct {
 	port   port
 	broken bool      // connections use tunnels
-	route  route     // of the last tunnel; nil if that has failed, or if the direct way works
-	lost   time.Time // since when neither way has worked, or zero
+	route  route     // route of the last tunnel; nil if that has failed, or if direct connections work
+	lost   time.Time // since when both direct connections and tunnels have failed, or zero
 }
 
 func (m *Mesh) isBroken(p *path) bool {
@@ -34,7 +34,7 @@ func (m *Mesh) isBroken(p *path) bool {
 	return p.broken
 }
 
-// keepLink opens the link to a member again and again.
+// keepLink keeps a link to a member open, and redials whenever it ends.
 func (m *Mesh) keepLink(x *member) {
 	open := func(ctx context.Context) (net.Conn, error) { return m.open(ctx, x) }
 	for doubt, pause := false, minPause; ; pause = min(2*pause, maxPause) {
@@ -54,8 +54,9 @@ func (m *Mesh) keepLink(x *member) {
 	}
 }
 
-// awaitDirect returns a direct connection, or nil once the member is gone. Between attempts it tries a tunnel, and so finds
-// out whether the path is broken. With doubt it begins with the tunnel. It also reports whether an attempt has failed.
+// awaitDirect redials until it has a direct connection, or returns nil once the member is gone. Between attempts it
+// tries a tunnel, to find out whether only the direct path is broken. If doubt is set, it tries the tunnel first.
+// failed reports whether any attempt has failed.
 func (m *Mesh) awaitDirect(x *member, p *path, doubt bool, try attempt) (_ net.Conn, failed bool) {
 	for beaten, pause := false, minPause; x.life.Err() == nil; failed = true {
 		timeout := openTime
@@ -83,7 +84,8 @@ func (m *Mesh) awaitDirect(x *member, p *path, doubt bool, try attempt) (_ net.C
 	return nil, failed
 }
 
-// test reports whether a tunnel opens. If the direct way has failed since the last one did, the path is broken.
+// test reports whether a tunnel opens. If so, it marks the path as broken when failedSince says that a direct dial has
+// failed since the previous tunnel opened.
 func (m *Mesh) test(x *member, p *path, failedSince bool) bool {
 	ctx, cancel := context.WithTimeout(x.life, openTime)
 	defer cancel()
@@ -106,7 +108,7 @@ func (m *Mesh) test(x *member, p *path, failedSince bool) bool {
 	return err == nil
 }
 
-// connected notes that the direct way works for now.
+// connected records that a direct dial has succeeded. A broken path stays broken until heal.
 func (m *Mesh) connected(p *path) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -116,7 +118,8 @@ func (m *Mesh) connected(p *path) {
 	}
 }
 
-// tunneled notes that a connection to the peer port of a member uses a tunnel, perhaps since the direct way has just failed.
+// tunneled records that a connection to a member's peer port uses the route r. failed says that the direct dial has
+// failed, which marks the path as broken.
 func (m *Mesh) tunneled(x *member, r route, failed bool) {
 	m.change(x, &x.peer, func() {
 		if x.peer.broken || failed {
@@ -128,7 +131,7 @@ func (m *Mesh) tunneled(x *member, r route, failed bool) {
 	})
 }
 
-// heal lets connections use the direct way again.
+// heal marks a path as working, so that connections are direct again.
 func (m *Mesh) heal(x *member, p *path) {
 	m.change(x, p, func() {
 		if p.broken {

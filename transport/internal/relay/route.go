@@ -9,10 +9,10 @@ import (
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 )
 
-// A route has the boots from an origin to a destination. It never changes.
+// A route lists the incarnations of the nodes from an origin to a destination. It never changes.
 type route []uint64
 
-// longestRoute bounds the size of a message. So many hops would not open within openTime.
+// longestRoute bounds the hops of a route, and so the size of a message. A longer tunnel would not open within openTime anyway.
 const longestRoute = 128
 
 // next returns the node after this one, or 0 if the route ends here. from is the neighbor that has sent the route.
@@ -46,13 +46,13 @@ func (r route) relays() []uint64 {
 // surveyTime is how long a survey waits for answers.
 const surveyTime = time.Second
 
-// A survey finds routes to all nodes that this one can reach.
+// A survey is one round of route discovery: a breadth-first search that asks each node for its neighbors.
 type survey struct {
 	id      uint64
 	begun   time.Time        // zero if a new survey is due
 	routes  map[uint64]route // by destination
 	pending map[uint64]bool  // nodes whose answer is missing
-	leaving []route          // to nodes that are about to exit, and so are asked last
+	leaving []route          // routes to nodes that are about to exit, which are queried last
 	changed chan struct{}    // closed and replaced when any of this changes
 }
 
@@ -67,7 +67,7 @@ func (s *survey) notify() {
 	s.changed = make(chan struct{})
 }
 
-// routeTo returns a route to a boot, or nil if there is none or ctx has ended.
+// routeTo returns a route to a node, or nil if there is none or ctx has ended.
 func (m *Mesh) routeTo(ctx context.Context, boot uint64) route {
 	for waited := false; ctx.Err() == nil; waited = true {
 		m.mu.Lock()
@@ -86,14 +86,14 @@ func (m *Mesh) routeTo(ctx context.Context, boot uint64) route {
 	return nil
 }
 
-// lookUp returns a known route, or else how long the survey may still find one. With again, it repeats a survey that has not
-// found the boot. The lock is held.
+// lookUp returns a known route to a node, or else how much longer route discovery may take. If again is set, it
+// restarts a discovery that has not found the node. The lock is held.
 func (m *Mesh) lookUp(boot uint64, again bool) (r route, left time.Duration) {
 	s := &m.survey
 	if m.members[boot].link() != nil {
 		return route{m.config.Boot, boot}, 0
 	}
-	// Each node looks for a dead member for minutes, and a survey costs a message to every node.
+	// Throttle repeats: each node looks for a dead member for minutes, and a survey sends a message to every node.
 	pause := heartbeatEvery * time.Duration(1+len(m.members)/8)
 	age := time.Since(s.begun)
 	finished := len(s.pending) == 0 || age > surveyTime
@@ -111,7 +111,7 @@ func (m *Mesh) lookUp(boot uint64, again bool) (r route, left time.Duration) {
 	return s.routes[boot], surveyTime - time.Since(s.begun)
 }
 
-// neighbors returns the answer to a query. The lock is held.
+// neighbors returns the response to a route query: the members to which this node has a link. The lock is held.
 func (m *Mesh) neighbors() *peerv1.Relay {
 	answer := &peerv1.Relay{Kind: peerv1.Relay_NEIGHBORS}
 	for boot, x := range m.members {
@@ -124,7 +124,7 @@ func (m *Mesh) neighbors() *peerv1.Relay {
 	return answer
 }
 
-// surveyed takes the answer to a query. The lock is held.
+// surveyed handles the response to a route query. The lock is held.
 func (m *Mesh) surveyed(answer *peerv1.Relay) {
 	if s, from := &m.survey, answer.Route[0]; answer.Id == s.id && s.pending[from] {
 		delete(s.pending, from)

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	openTime = time.Second // for a connection or a tunnel
+	openTime = time.Second // timeout for opening a connection or a tunnel
 	// routeAttempts is how many routes a tunnel tries. When several links break at once, their nodes notice it one by one.
 	routeAttempts = 3
 )
@@ -55,7 +55,7 @@ func (t *tied) Close() error {
 	return t.Conn.Close()
 }
 
-// tunnel opens a tunnel to a port of a boot.
+// tunnel opens a tunnel to a port of the node with this incarnation.
 func (m *Mesh) tunnel(ctx context.Context, boot uint64, to port) (conn net.Conn, r route, err error) {
 	for range routeAttempts {
 		r = m.routeTo(ctx, boot)
@@ -75,7 +75,7 @@ func (m *Mesh) tunnel(ctx context.Context, boot uint64, to port) (conn net.Conn,
 	return nil, nil, err
 }
 
-// hop opens the rest of a tunnel, from this node on. The connection ends with the link to the next node.
+// hop opens the rest of a tunnel, from this node on. The connection is closed when the link to the next node ends.
 func (m *Mesh) hop(ctx context.Context, next uint64, request *peerv1.Relay) (net.Conn, error) {
 	m.mu.Lock()
 	x := m.members[next]
@@ -107,7 +107,7 @@ func (m *Mesh) connect(ctx context.Context, x *member, l *link, dialed bool) (ne
 	switch {
 	case !dialed:
 		return m.call(ctx, l)
-	case !l.relays: // its peer port is the end of the tunnel
+	case !l.relays: // an older node can only be the destination, so dial its peer port
 		return m.dialMember(ctx, x, x.Peer)
 	}
 	return m.open(ctx, x)
@@ -146,13 +146,13 @@ func (m *Mesh) call(ctx context.Context, l *link) (net.Conn, error) {
 	return nil, fmt.Errorf("wait for a callback: %w", ctx.Err())
 }
 
-// calledBack lends a connection to the call that waits for it, and returns when it is closed.
+// calledBack passes a connection that a neighbor has opened on request to the waiting Mesh.call, and returns when it is closed.
 func (m *Mesh) calledBack(from *member, id uint64, conn net.Conn) {
 	lent := tie(from.life, conn)
 	m.mu.Lock()
 	if called := m.calls[id]; called != nil {
 		delete(m.calls, id)
-		called <- lent // has room for one
+		called <- lent // buffered, so it does not block
 	} else {
 		lent.cancel()
 	}
@@ -160,7 +160,7 @@ func (m *Mesh) calledBack(from *member, id uint64, conn net.Conn) {
 	<-lent.closed
 }
 
-// callBack opens a connection for a neighbor that cannot, and serves its tunnel.
+// callBack dials a neighbor that cannot dial this node, and serves the tunnel that the neighbor then requests.
 func (m *Mesh) callBack(x *member, id uint64) {
 	opened := sync.OnceFunc(func() { <-x.callbacks })
 	defer opened()

@@ -1,7 +1,7 @@
-// Package survey asks all nodes for something that each of them records by itself, and says whose part is missing.
+// Package survey runs scatter-gather queries for data that each node records locally, and reports whose part is missing.
 //
-// A node that has left takes its part with it, and is soon no member any more. So each node remembers departures, and adds them
-// to its responses. Otherwise the result of the remaining nodes would look complete.
+// A node that leaves takes its data with it, and soon disappears from the member list. So each node remembers
+// departures, and adds them to its responses. Otherwise the result of the remaining nodes would look complete.
 package survey
 
 import (
@@ -30,7 +30,7 @@ type Cluster struct {
 
 	mu       sync.Mutex // guards what follows
 	view     members.View
-	serving  map[uint64]string // ids of the other members that may have had clients, by boot
+	serving  map[uint64]string // ids of the other members that may have served clients, by incarnation
 	departed []Departure       // the oldest first
 }
 
@@ -41,8 +41,8 @@ type Departure struct {
 	At   time.Time `json:"at"`
 }
 
-// mostDepartures bounds the departures that a node remembers. A query that reaches back to a forgotten one also covers the
-// later ones.
+// mostDepartures bounds the departures that a node remembers. A query that reaches back to a forgotten one still shows
+// as incomplete, because of the later ones.
 const mostDepartures = 128
 
 // New returns the cluster of a node that knows only itself.
@@ -76,7 +76,8 @@ func (c *Cluster) Departures() []Departure {
 	return slices.Clone(c.departed)
 }
 
-// Others returns the other members as if they departed now. A node that stops cannot know what becomes of them.
+// Others returns a Departure at the current time for each other member. A stopping node saves these, since it will not
+// see whether they leave.
 func (c *Cluster) Others() (all []Departure) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -156,7 +157,7 @@ func Register[Request, Reply any](c *Cluster, name string, timeout time.Duration
 type Result[Reply any] struct {
 	Replies  []Replied[Reply]
 	Missing  []Missing
-	Departed []Departure // of runs that are neither among the replies nor missing; the oldest first
+	Departed []Departure // processes that have left, and are in neither Replies nor Missing; oldest first
 }
 
 // Replied is the reply of one node.
@@ -214,7 +215,7 @@ func (t *Topic[Request, Reply]) AskMember(ctx context.Context, m members.Member,
 
 func (t *Topic[Request, Reply]) encode(r Request) []byte {
 	body, _ := json.Marshal(r)                        // cannot fail for the types of requests
-	message, _ := json.Marshal(request{t.name, body}) // nor for this one
+	message, _ := json.Marshal(request{t.name, body}) // cannot fail for this type
 	return message
 }
 

@@ -62,9 +62,9 @@ type Span struct {
 	code   request.Code    // of the first error
 	counts [failed + 1]int // checks by result
 
-	lead         result // of the first answer with the highest result
-	limit, node  string // of that answer
-	plan         string // that applied to it; never a text that only the caller has chosen
+	lead         result // the highest result so far; the first answer that has it is the lead
+	limit, node  string // of the lead answer
+	plan         string // the plan applied to the lead answer; always a configured name
 	limits       []string
 	results      [request.MaxLimits]result // by position in limits
 	degraded     bool
@@ -83,7 +83,7 @@ func (s *Span) Decided(checks []node.Check, answers []node.Answer) {
 	for len(checks) > 0 {
 		rest := checks
 		if checks[0].Apart {
-			rest = checks[:1] // each has its own answer, and counts as a check
+			rest = checks[:1] // such a check has its own answer, and is counted separately
 		}
 		res, parts := request.FirstResponse(rest, answers)
 		decisive := max(slices.IndexFunc(answers[:parts], func(a node.Answer) bool { return !a.Allowed }), 0)
@@ -142,8 +142,8 @@ func (s *Span) addCheck(c *node.Check, res *request.Response) {
 	s.degraded, s.shadowDenied = s.degraded || res.Degraded, s.shadowDenied || res.ShadowDenied
 }
 
-// addLimit records the limit of a check with its highest result. Joint checks may share the answer of one limit, so
-// the name is taken from the check, but only if the answer proves that such a limit is defined.
+// addLimit records the limit of a check with its highest result. The parts of a multi-limit check may share one answer,
+// so the name comes from the check. After an error it does not, since the client may have made it up.
 func (s *Span) addLimit(c *node.Check, a *node.Answer) {
 	name := a.Limit
 	if a.Err == nil && !c.Inline {
@@ -189,8 +189,8 @@ func (s *Span) Lease(op bucket.Op, err error) {
 	}
 }
 
-// Verdict sets the result of a call that does not follow from its checks. Envoy's service allows a request without a
-// matching rule, and in shadow or quota mode one with a denied check.
+// Verdict overrides the result that a call's checks would give. For example, Envoy's service allows a request without a
+// matching rule, or with a denied check in shadow or quota mode.
 func (s *Span) Verdict(allow, shadowDenied bool) {
 	if s == nil {
 		return

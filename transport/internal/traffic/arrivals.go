@@ -5,47 +5,47 @@ import (
 	"sort"
 )
 
-// This file puts the checks of one key in order. A span has only the times of its first and last check, and the refund of a take is in
-// another span, often of another node. So all spans are cut at the same ticks, and the takes and refunds of a tick are taken to
-// alternate. Times are Unix milliseconds.
+// This file reconstructs the order of one key's checks. A span (an aggregate of checks) has only the times of its first
+// and last check, and the refund of a take is in another span, often from another node. So all spans are cut into the
+// same short intervals (ticks), within which takes and refunds are assumed to alternate. Times are Unix milliseconds.
 
 // An arrival is one check, or several that are spread over some milliseconds. Without checks, it is only a refund.
 type arrival struct {
 	at, over int64
 	checks   float64
-	cost     float64 // of each
-	refund   float64 // tokens that come back after each
+	cost     float64 // tokens per check
+	refund   float64 // tokens refunded after each check
 	charge   bool
 }
 
-// A piece has the checks of one span in one tick.
+// A piece is the part of a span's checks that falls into one tick (time step).
 type piece struct {
-	at     int64 // of the first, less the tolerance for a refund
+	at     int64 // time of the first check; for refunds, earlier by timeline.tolerance
 	over   uint32
 	checks uint32
-	cost   float32 // of each
+	cost   float32 // tokens per check
 	need   uint8
 	does   operation
 }
 
-// A timeline has the checks of one key. It reuses its memory for the next one.
+// A timeline orders the checks of one key. Its buffers are reused for the next key.
 type timeline struct {
 	slot, tick int64
-	pieces     []piece // in their order
+	pieces     []piece // sorted by time
 	some       []piece
 	ordered    []arrival
 }
 
 // A key with many spans gets longer ticks, which bounds memory and work.
 const (
-	mostTicks, leastTicks = 32, 8 // in a slot
+	mostTicks, leastTicks = 32, 8 // ticks per time slot
 	manySpans             = 2048
 )
 
 // tolerance returns by how much rounding can move a refund away from its take.
 func (l *timeline) tolerance() int64 { return 2*l.slot/255 + 1 }
 
-// load replaces the checks with those of spans from slots of this length.
+// load fills the timeline with the spans of one key. slot is the length of their time slots, in milliseconds.
 func (l *timeline) load(spans []span, slot int64) {
 	l.slot, l.tick = slot, slot/mostTicks
 	if len(spans) > manySpans {
@@ -58,7 +58,8 @@ func (l *timeline) load(spans []span, slot int64) {
 	sort.Slice(l.pieces, func(i, j int) bool { return l.pieces[i].at < l.pieces[j].at })
 }
 
-// cut spreads the checks of a span evenly between its first and its last one. Refunds get the earliest time that they may have had.
+// cut splits a span into one piece per tick, assuming that its checks are evenly spaced. Refunds get the earliest time
+// that they may have had.
 func (l *timeline) cut(s *span) {
 	first, length, checks := s.first, int64(s.length), int64(s.checks)
 	if s.does == refund {
@@ -79,7 +80,8 @@ func (l *timeline) cut(s *span) {
 	}
 }
 
-// arrivals returns the checks with a need of at most so much, or nothing if all are refunds. The next call overwrites them.
+// arrivals returns, in order, the checks that are sampled for a key of level need, or nil if all are refunds. The next
+// call overwrites the result.
 func (l *timeline) arrivals(need uint8) []arrival {
 	l.some, l.ordered = l.some[:0], l.ordered[:0]
 	for _, p := range l.pieces {
@@ -103,7 +105,7 @@ func (l *timeline) arrivals(need uint8) []arrival {
 	return l.ordered
 }
 
-// count counts charges as takes.
+// count returns the number of takes, including charges, and the number of refunds.
 func count(all []piece) (takes, refunds float64) {
 	for _, p := range all {
 		if p.does == refund {
@@ -117,7 +119,7 @@ func count(all []piece) (takes, refunds float64) {
 
 // addTick appends the arrivals of one tick.
 func (l *timeline) addTick(pieces []piece, b *backlog) {
-	if b.refunds > 0 && pieces[0].at > b.since+l.slot { // no take has come for them, so it was before the sample
+	if b.refunds > 0 && pieces[0].at > b.since+l.slot { // these refunds are unmatched, so their takes precede the sample
 		l.addRefund(pieces[0].at, b.remove(b.refunds))
 	}
 	for _, p := range pieces {
@@ -152,10 +154,10 @@ func (l *timeline) addRefund(at int64, tokens float64) {
 // A backlog holds refunds back that seem to precede their takes, since a full bucket would drop them.
 type backlog struct {
 	perTake  float64 // the most refunds that one take accounts for
-	expected float64 // refunds that the takes so far still account for
-	refunds  float64 // that wait
-	tokens   float64 // of those
-	since    int64   // when the latest of them came
+	expected float64 // how many more refunds the takes so far can account for
+	refunds  float64 // number of refunds that are held back
+	tokens   float64 // total tokens of those refunds
+	since    int64   // time of the latest held refund
 }
 
 func (b *backlog) add(p piece) {
@@ -164,7 +166,7 @@ func (b *backlog) add(p piece) {
 	b.since = p.at
 }
 
-// settle removes at most so many refunds whose takes have come, and returns their tokens.
+// settle releases up to most held refunds that can be matched with takes, and returns their tokens.
 func (b *backlog) settle(most float64) float64 {
 	refunds := min(most, b.refunds, b.expected)
 	b.expected -= refunds

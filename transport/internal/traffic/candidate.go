@@ -9,7 +9,7 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// This file describes the limits that are tried. Times are milliseconds.
+// This file describes the candidate limits against which sampled traffic is replayed. Times are milliseconds.
 
 // A Kind is the field that selects the kind of a limit.
 type Kind string
@@ -22,15 +22,15 @@ const (
 	Concurrent Kind = "concurrent"
 )
 
-// A Form is what proposals keep of a limit: its kind, and the period of a quota or the length of a window.
+// A Form is the part of a limit that suggestions do not change: its kind, and the period of a quota or the length of a window.
 type Form struct {
 	kind   Kind
 	period string // such as day or 15m
 	length int64
-	begin  int64 // of the present period of a quota, since 1970
+	begin  int64 // start of a quota's current period, in Unix milliseconds
 }
 
-// formOf returns the form of a limit. The zero limit, which an unlimited one has, gets rates.
+// formOf returns the form of a limit. The zero value, which means unlimited, counts as a rate.
 func formOf(l bucket.Limit) Form {
 	switch {
 	case l.Concurrent():
@@ -49,7 +49,7 @@ func quotaForm(l bucket.Limit) Form {
 	f := Form{kind: Quota, length: end.Sub(begin).Milliseconds(), begin: begin.UnixMilli()}
 	f.period = periodText(f.length)
 	if strings.HasPrefix(l.Kind(), "quota day ") {
-		f.period, f.length = "day", (24 * time.Hour).Milliseconds() // also if clocks change today
+		f.period, f.length = "day", (24 * time.Hour).Milliseconds() // even when daylight saving time changes today
 	}
 	return f
 }
@@ -66,7 +66,7 @@ func periodText(length int64) string {
 
 func (f *Form) hasPeriod() bool { return f.kind == Quota || f.kind == Window }
 
-// meter returns that of a quota or a window, for a sample that is at least as long as its period.
+// meter returns the meter that simulates a quota or a window. The sample must be at least one period long.
 func (f *Form) meter(s *sample) meter {
 	if f.kind == Window {
 		return &windowMeter{length: f.length}
@@ -74,11 +74,11 @@ func (f *Form) meter(s *sample) meter {
 	if hasWholePeriod := f.begin-f.length >= s.watched; hasWholePeriod {
 		return &quotaMeter{origin: f.begin % f.length, length: f.length}
 	}
-	// The end of one period and the start of the next would each show too little, so a period is taken to end with the sample.
+	// The sample has only two partial periods, which would each understate usage. So shift the period to end with the sample.
 	return &quotaMeter{origin: (s.until + 1) % f.length, length: f.length}
 }
 
-// candidates returns quotas or windows with these numbers, or the reason why there are none.
+// candidates returns a quota or window for each capacity in numbers, or the reason why there are none.
 func (f *Form) candidates(numbers []int64, m meter) (all []Candidate, note string) {
 	for _, n := range numbers {
 		c, text := Candidate{meter: m, capacity: n}, fmt.Sprintf("%d/%s", n, f.period)
@@ -98,7 +98,7 @@ func (f *Form) candidates(numbers []int64, m meter) (all []Candidate, note strin
 	return all, ""
 }
 
-// A Candidate is a rate with a burst, a quota or a window, and the shares from 0 to 1 that it would have denied.
+// A Candidate is a proposed rate, quota or window, with the fractions of keys and requests that it would have denied.
 type Candidate struct {
 	Rate           string  `json:"rate,omitempty"`
 	Burst          int64   `json:"burst,omitempty"`
@@ -106,16 +106,16 @@ type Candidate struct {
 	Window         string  `json:"window,omitempty"`
 	KeysDenied     float64 `json:"keys_denied"` // at least once
 	RequestsDenied float64 `json:"requests_denied"`
-	Own            bool    `json:"own,omitempty"` // the caller has named it
-	// Unrated says why the shares of the caller's candidate are no prediction. They are then only what it has denied so far.
+	Own            bool    `json:"own,omitempty"` // the caller has proposed this candidate
+	// Unrated says why the sample is too short to evaluate the caller's candidate. The fractions then describe only the sampled time.
 	Unrated string `json:"unrated,omitempty"`
 
 	meter        meter
 	capacity     int64 // tokens
-	period, fill int64 // of a rate: the one in its text, and how long its burst takes to refill
+	period, fill int64 // for a rate: its period, and the time to refill its burst, in milliseconds
 }
 
-// NewCandidate returns the caller's candidate, which gains so many tokens in each period. The rate is its text.
+// NewCandidate returns a candidate that the caller has proposed: a bucket that refills by tokens every per. rate is its display text.
 func NewCandidate(rate string, tokens int64, per time.Duration, burst int64) *Candidate {
 	c := rateCandidate(rate, tokens, float64(per)/float64(time.Millisecond), burst)
 	c.Own = true
@@ -130,7 +130,7 @@ func rateCandidate(rate string, tokens int64, period float64, burst int64) Candi
 	}
 }
 
-// unitFor returns the index of the unit whose sample best suits a limit that takes so long to refill.
+// unitFor returns the index in units of the resolution that best suits a limit which refills in fill milliseconds.
 func unitFor(fill int64) int {
 	at := 0
 	for at+1 < len(units) && fill >= units[at+1].length/2 {

@@ -10,23 +10,24 @@ import (
 
 // This file estimates sums over all keys from the samples of all nodes.
 //
-// A cell is kept if its key has a certain level, the need of the cell. Let f(n) be a figure of one key, such as its denials, as it
-// follows from the cells with a need of at most n. Its true value is f(0) + (f(1) - f(0)) + (f(2) - f(1)) and so on. Term n is known
-// for one key in 2^n, so it counts 2^n times. Busy keys have nearly everything in their first term, and add little noise.
+// A cell (an aggregate of checks) is sampled only if its key has at least a certain hash level, called the cell's need.
+// Let f(n) be a statistic of one key, such as its denials, computed from the cells with a need of at most n. Its true
+// value is f(0) + (f(1) - f(0)) + (f(2) - f(1)) and so on. Term n is known for one key in 2^n, so it has the weight
+// 2^n. Busy keys have nearly everything in their first term, and add little variance.
 
-// A term is the arrivals of one key with a need of at most n, in their order. Its weight is 2^n.
+// A term is the input for f(n) above: the checks of one key that are sampled at level n, in order. Its weight is 2^n.
 type term struct {
 	arrivals []arrival
 	weight   float64
-	first    bool // of its key
+	first    bool // this is the key's first term
 }
 
-// terms yields those of one key after another, by ascending need. It leaves out those that have only refunds.
+// terms yields the terms of each key in turn, by ascending level. It skips those that have only refunds.
 func (s *sample) terms() iter.Seq[term] {
 	return func(yield func(term) bool) {
 		var line timeline
 		for spans := range s.keys() {
-			var needs uint64 // a bit for each
+			var needs uint64 // bit set of the values of span.need
 			for i := range spans {
 				needs |= 1 << spans[i].need
 			}
@@ -49,16 +50,16 @@ func (s *sample) terms() iter.Seq[term] {
 // A distribution says how many keys have a peak above each number.
 type distribution struct {
 	keys    float64
-	sampled int    // keys
+	sampled int    // number of keys in the sample
 	steps   []step // by ascending peak
 }
 
 type step struct {
 	peak  int64
-	above float64 // keys
+	above float64 // estimated number of keys with a higher peak
 }
 
-// distribution returns that of the highest usage which each key reaches on a meter.
+// distribution estimates the distribution of the keys' peak usage, as measured by m.
 func (s *sample) distribution(m meter) (d distribution) {
 	changes, before := map[int64]float64{}, int64(0)
 	for t := range s.terms() {
@@ -73,13 +74,13 @@ func (s *sample) distribution(m meter) (d distribution) {
 	above, least := d.keys, d.keys
 	for _, peak := range slices.Sorted(maps.Keys(changes)) {
 		above += changes[peak]
-		least = min(least, max(above, 0)) // noise could make it rise
+		least = min(least, max(above, 0)) // keeps the curve monotonic despite sampling noise
 		d.steps = append(d.steps, step{peak, least})
 	}
 	return d
 }
 
-// percentile returns the lowest peak that this part of all keys does not exceed.
+// percentile returns the lowest peak that the given fraction of keys does not exceed.
 func (d *distribution) percentile(part float64) int64 {
 	for _, s := range d.steps {
 		if s.above <= (1-part)*d.keys+1e-6 {
@@ -99,10 +100,10 @@ func (d *distribution) above(peak int64) float64 {
 	return keys
 }
 
-// predict fills in the shares that candidates would have denied.
+// predict estimates the fractions of keys and requests that each candidate would have denied.
 //
-// The number of all checks is known, so it is known by how many the sample misjudges it. A regression over the uncertain terms says how
-// many of those would have been denied.
+// It uses a regression estimator: the exact number of checks is known, so the sample's error in that number corrects
+// the estimate of denials.
 func (s *sample) predict(candidates []Candidate) {
 	if len(candidates) == 0 {
 		return

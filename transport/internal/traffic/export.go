@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// This file passes one tier of a node to the node that analyses it.
+// This file sends a node's sample, for one limit and time resolution, to the node that analyses it.
 
 type request struct {
 	Limit string `json:"limit"`
@@ -17,7 +17,7 @@ type request struct {
 
 // Times are Unix milliseconds.
 type reply struct {
-	Begins int64      `json:"begins"` // earlier checks were given up; 0 if none were
+	Begins int64      `json:"begins"` // earlier checks were evicted; 0 if none were
 	Slots  []wireSlot `json:"slots"`
 	// Operations says that the sender samples refunds, and tells charges from takes.
 	Operations bool `json:"operations"`
@@ -31,7 +31,7 @@ type wireSlot struct {
 	Cells     []byte `json:"cells"` // of cellBytes each, little-endian
 }
 
-// export returns a tier, with a higher threshold if it has too many cells.
+// export returns this node's sample for one limit and unit, downsampled to at most q.Cells cells.
 func (s *Sampler) export(q request) (r reply) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -65,7 +65,7 @@ func (s *Sampler) export(q request) (r reply) {
 	return r
 }
 
-// thresholdFor returns the lowest threshold that leaves at most so many cells.
+// thresholdFor returns the lowest sampling threshold that leaves no more than most cells.
 func (t *tier) thresholdFor(most int) (threshold uint8) {
 	var counts [64]int // by level plus rank
 	total := 0

@@ -6,15 +6,15 @@ import (
 	"time"
 )
 
-// This file keeps the sample of one node. Each limit has a tier for each unit, since a peak per second needs exact times and one
-// per hour needs many hours. A tier keeps a day while there is room. Then it gives up its oldest slots, down to the least span of its
-// unit, and only then raises its threshold.
+// This file stores the sample of one node. Each limit has one time series (tier) per unit, since a peak per second
+// needs exact times and a peak per hour needs many hours. A tier keeps a day if memory allows. Otherwise it first drops
+// its oldest time slots, down to unit.leastSpan, and then samples fewer keys by raising its threshold.
 
 // A unit is a length of time for which peaks are measured. Its times are in milliseconds.
 type unit struct {
 	name, symbol string
 	length       int64
-	slot         int64 // the checks of a key in so much time share a cell
+	slot         int64 // length of a time slot, within which the checks of a key are aggregated
 	leastSpan    int64
 }
 
@@ -28,7 +28,8 @@ const (
 	retention = 24 * 3_600_000 // milliseconds
 	cellBytes = 16
 	slotBytes = 96
-	// leastCells is how few cells are worth a slot. With hundreds of busy limits, a shorter span says more than a thinner sample.
+	// leastCells is the average number of cells per slot below which a tier drops old slots instead of sampling fewer
+	// keys. With hundreds of busy limits, a shorter history is more useful than a thinner sample.
 	leastCells = 32
 )
 
@@ -41,7 +42,8 @@ const (
 	refund
 )
 
-// A tag has an operation above the five bits of a rank. So the tag of a take is its rank, as v0.4.0 sends and expects it.
+// A tag packs an operation (high bits) and a rank (low five bits). So the tag of a take equals its rank, as v0.4.0
+// sends and expects it.
 type tag uint8
 
 func tagOf(does operation, rank uint8) tag { return tag(does)<<5 | tag(rank) }
@@ -49,9 +51,9 @@ func tagOf(does operation, rank uint8) tag { return tag(does)<<5 | tag(rank) }
 func (t tag) operation() operation { return operation(t >> 5) }
 func (t tag) rank() uint8          { return uint8(t & 31) }
 
-// A cell has the checks of one key and tag in one slot. Its fields are exported for package binary.
+// A cell aggregates the checks with the same key and tag in one time slot. Its fields are exported for encoding/binary.
 type cell struct {
-	ID          uint32 // with Level, it stands for the key
+	ID          uint32 // high half of the key's hash; together with Level, it identifies the key
 	Checks      uint32
 	Tokens      float32
 	First, Last uint8 // times, in 255ths of the slot
@@ -59,10 +61,11 @@ type cell struct {
 	Tag         tag
 }
 
-// height returns the highest threshold that keeps the cell.
+// height returns the highest sampling threshold at which the cell is kept.
 func (c *cell) height() uint8 { return c.Level + c.Tag.rank() }
 
-// order returns a number of orderBits bits that equal keys and tags have in common. Ranks are even.
+// order returns a sort key of orderBits bits, which is equal for cells with the same key and tag. It omits the tag's
+// low bit, since ranks are even.
 func (c *cell) order() uint64 { return uint64(c.ID)<<12 | uint64(c.Level)<<6 | uint64(c.Tag>>1) }
 
 const orderBits = 44
@@ -128,8 +131,8 @@ func sortCells(all []cell) []cell {
 type tier struct {
 	slots     []*slot // the oldest first
 	bytes     int64
-	threshold uint8 // of new slots
-	begins    int64 // the end of the last slot that was given up
+	threshold uint8 // sampling threshold for new slots
+	begins    int64 // the end of the last slot that was evicted
 }
 
 type tiers [len(units)]tier
@@ -150,11 +153,11 @@ type batchCell struct {
 	tag         tag
 }
 
-// A history is not safe for concurrent use.
+// A history has this node's samples of all limits. It is not safe for concurrent use.
 type history struct {
 	limits map[string]*tiers
 	budget int64
-	share  int64 // the most bytes of one tier
+	share  int64 // memory limit of each tier, in bytes
 }
 
 func (h *history) setBudget(bytes int64) {
@@ -222,7 +225,7 @@ func (t *tier) compact(s *slot) {
 	t.bytes += s.bytes() - before
 }
 
-// fit shrinks the largest tiers until all have room.
+// fit shrinks the largest tiers until the history is within its memory budget.
 func (h *history) fit() {
 	for {
 		var total int64

@@ -17,20 +17,20 @@ import (
 
 func levelOf(hash uint64) uint8 { return uint8(bits.TrailingZeros32(uint32(hash))) }
 
-// ranks has Morris counters, by some bits of a key's hash. Each step takes twice as many checks as the one before, so they are
-// seldom written. Keys that share a counter only get a higher rank.
+// ranks estimates the logarithm of each key's check count with Morris counters, indexed by hash. Each step takes twice
+// as many checks as the one before, so writes are rare. A collision only raises a rank, which is harmless.
 type ranks [1 << 15]atomic.Uint32
 
 const highestRank = 30
 
-// count counts a check with the help of a random number, and returns its rank.
+// count increments a key's counter probabilistically, and returns the rank of the check.
 func (r *ranks) count(hash uint64, random uint32) uint8 {
 	counter := &r[hash>>49]
 	rank := counter.Load()
 	if random&(2<<rank-1) == 0 && rank < highestRank {
 		counter.Store(rank + 1)
 	}
-	return uint8(rank) &^ 1 // each change begins another cell, so there are few
+	return uint8(rank) &^ 1 // only even ranks, since each new rank needs another cell
 }
 
 func (r *ranks) halve() {
@@ -41,7 +41,7 @@ func (r *ranks) halve() {
 	}
 }
 
-// A lane has a part of the checks of the present second.
+// A lane is one shard of the buffer for the current second's checks. Sharding reduces lock contention.
 type lane struct {
 	mu      sync.Mutex // guards what follows
 	ranks   *ranks
@@ -50,9 +50,9 @@ type lane struct {
 	last    *inflow
 	cells   []laneCell
 	pending []pendingCheck
-	index   map[uint64]int32 // of cells, by hash and tag
-	most    int              // cells
-	_       [64]byte         // keeps other lanes out of its cache lines
+	index   map[uint64]int32 // position in cells, by hash and tag
+	most    int              // maximum length of cells
+	_       [64]byte         // padding against false sharing
 }
 
 // An inflow has the checks of one limit in a lane.
@@ -64,8 +64,8 @@ type inflow struct {
 	checks      int64 // takes and charges
 	refunds     int64
 	first, last int64
-	to          *batch   // during drain
-	_           [48]byte // fills two cache lines, which no other lane writes to
+	to          *batch   // the destination, set only during drain
+	_           [48]byte // pads to two cache lines, against false sharing
 }
 
 func (in *inflow) empty() bool { return in.checks+in.refunds == 0 }
@@ -136,10 +136,10 @@ func (l *lane) inflow(limit string) *inflow {
 	return l.last
 }
 
-// keepPending counts the pending checks. Most cells are not in the cache, and in a short loop the processor fetches several at once.
+// keepPending adds the pending checks to their cells. Batching them lets the CPU overlap the cache misses.
 func (l *lane) keepPending() {
 	for i := range l.pending {
-		if p := &l.pending[i]; levelOf(p.hash)+p.tag.rank() >= p.of.threshold { // keep may have raised it
+		if p := &l.pending[i]; levelOf(p.hash)+p.tag.rank() >= p.of.threshold { // keep may have raised the threshold
 			l.keep(p.of, p.hash, p.tag, p.cost, p.time)
 		}
 	}
@@ -187,7 +187,8 @@ func (l *lane) thin() {
 	}
 }
 
-// drain moves all checks to the batches of their limits. What no tier would keep is left out from then on.
+// drain moves all checks to the batches of their limits. It also raises each sampling threshold to that of the history,
+// which would discard the extra checks anyway.
 func (l *lane) drain(to map[string]*batch, lowestThreshold func(limit string) uint8) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -4,7 +4,7 @@ import "slices"
 
 // This file serves clusters with nodes of v0.4.0, which sample no refunds and count charges as takes.
 
-// forOlderNode changes cells to what such a node would have sampled.
+// forOlderNode converts cells to what a node of v0.4.0 would have sampled.
 func forOlderNode(all []cell) []cell {
 	all = slices.DeleteFunc(all, func(c cell) bool { return c.Tag.operation() == refund })
 	for i := range all {

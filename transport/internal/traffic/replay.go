@@ -5,10 +5,10 @@ import "math"
 // This file replays the arrivals of one key against a limit in shadow mode. It works on groups of checks with estimated times, which
 // the algorithms of package bucket cannot.
 
-// A meter has the usage of one key under one kind of limit, in tokens.
+// A meter simulates the usage of one key under one kind of limit, in tokens.
 type meter interface {
 	reset()
-	// advance moves on to an arrival, and returns the usage that it finds.
+	// advance moves the clock to an arrival, and returns the usage just before it.
 	advance(a *arrival) float64
 	// add adds tokens at that time, or refunds them if they are negative.
 	add(tokens float64)
@@ -51,7 +51,7 @@ func denials(all []arrival, m meter, capacity float64) (denied float64) {
 	return denied
 }
 
-// allowed returns how many of the checks find their cost if so many tokens are left. With countsAll, the others take it too.
+// allowed returns how many of the arrival's checks are allowed if left tokens remain. With countsAll, denied checks use tokens too.
 func (a *arrival) allowed(left float64, countsAll bool) float64 {
 	fitting := (left + (a.checks-1)*a.refund) / a.cost
 	if net := a.cost - a.refund; countsAll && net > 0 {
@@ -60,7 +60,7 @@ func (a *arrival) allowed(left float64, countsAll bool) float64 {
 	return min(a.checks, math.Floor(max(fitting, 0)+1e-6))
 }
 
-// refunded returns all tokens that come back.
+// refunded returns the total of the arrival's refunds, in tokens.
 func (a *arrival) refunded() float64 { return max(a.checks, 1) * a.refund }
 
 // A rateMeter is a token bucket.
@@ -85,7 +85,7 @@ func (m *rateMeter) advance(a *arrival) float64 {
 	return m.used
 }
 
-// add ends a debt at one burst.
+// add caps the bucket's debt at one burst.
 func (m *rateMeter) add(tokens float64) { m.used = min(m.used+tokens, 2*m.burst) }
 
 // A quotaMeter has periods of one length.

@@ -11,9 +11,9 @@ import (
 	"github.com/tokenring/tokenring/transport/internal/survey"
 )
 
-// This file joins one tier of all nodes, and finds out what it lacks. Times are Unix milliseconds.
+// This file merges the samples of all nodes for one limit and unit, and finds out what is missing. Times are Unix milliseconds.
 
-// A span is a cell with absolute times.
+// A span is a cell (the aggregated checks of one key in one time slot) with absolute times.
 type span struct {
 	first  int64
 	id     uint32
@@ -27,15 +27,15 @@ type span struct {
 
 // A sample has the cells of all nodes for one limit and unit.
 type sample struct {
-	spans   []span // those of a key together
-	slot    int64  // of its unit
-	from    int64  // of the first slot
-	watched int64  // since then, the limit has had checks and the nodes have kept them; at most from
+	spans   []span // grouped by key
+	slot    int64  // length of a time slot
+	from    int64  // start of the first slot with checks
+	watched int64  // start of the time that the sample covers; never later than from
 	until   int64
 	checks  int64 // all takes and charges, whether sampled or not
-	refunds bool  // it has some
+	refunds bool  // the sample contains refunds
 	exact   bool  // no key was left out
-	whole   bool  // nor any time
+	whole   bool  // exact, and no earlier checks were dropped
 	missing []survey.Missing
 	older   []string // nodes that sample no refunds
 }
@@ -48,7 +48,7 @@ func (s *Sampler) collect(ctx context.Context, limit string, unit int) *sample {
 	result := s.topic.Ask(ctx, request{Limit: limit, Unit: unit, Cells: cells, Operations: true})
 	all := &sample{slot: units[unit].slot, until: time.Now().UnixMilli(), exact: true, missing: result.Missing}
 	var slots []wireSlot
-	var begins int64 // since then, all nodes have their checks
+	var begins int64 // no node has evicted checks after this time
 	for _, node := range result.Replies {
 		slots = append(slots, node.Reply.Slots...)
 		begins = max(begins, node.Reply.Begins)
@@ -68,8 +68,8 @@ func (s *Sampler) collect(ctx context.Context, limit string, unit int) *sample {
 	return all
 }
 
-// afterDepartures returns the time at which a sample should begin, from a time on. A node that has left took its part of each key's
-// checks along. If at most a tenth of the checks precede that, as some time after a deployment, the rest makes a complete sample.
+// afterDepartures returns the start time for a sample, no earlier than from. The checks of a departed node are lost, so only the
+// time after its departure is complete. The sample starts there if that discards at most a tenth of the checks.
 func afterDepartures(departed []survey.Departure, slots []wireSlot, from int64) int64 {
 	checksAfter := func(at int64) (checks int64) {
 		for i := range slots {
@@ -103,7 +103,7 @@ func (s *sample) addDepartures(departed []survey.Departure, from int64) {
 // seen returns how many milliseconds the sample covers, rounded up to seconds.
 func (s *sample) seen() int64 { return max(s.until-s.watched+999, 1000) / 1000 * 1000 }
 
-// merge takes the checks of all slots from a time on.
+// merge fills the sample from the slots of all nodes, ignoring checks before from.
 func (s *sample) merge(slots []wireSlot, from int64) {
 	size := 0
 	for i := range slots {
@@ -120,7 +120,7 @@ func (s *sample) merge(slots []wireSlot, from int64) {
 	})
 }
 
-// add takes the checks of a slot from a time on. Within a cell, it takes them to be spread evenly.
+// add adds the checks of a slot, ignoring those before from. It assumes that the checks of a cell are evenly spaced.
 func (s *sample) add(w *wireSlot, from int64) {
 	var sampled, kept float64 // takes and charges
 	for _, c := range w.cells() {

@@ -9,9 +9,9 @@
 //
 //	level + rank >= threshold
 //
-// A quiet limit has the threshold 0, and keeps everything. If memory runs short, or a second has too many keys, it rises. The sample then has all checks
-// of a few keys, and all but the first checks of the busiest ones. A rank does not depend on the level, so the chance of each check
-// to be kept is known, and estimate.go is unbiased even if nodes have different thresholds and ranks.
+// A quiet limit has the threshold 0, and keeps everything. The threshold rises if memory runs short, or if a second has too many keys.
+// The sample then has all checks of a few keys, and all but the first checks of the busiest ones. Rank and level are independent, so
+// each check's sampling probability is known, and estimate.go is unbiased even if nodes have different thresholds and ranks.
 //
 // Only hashes of keys are kept, and only in memory.
 package traffic
@@ -33,11 +33,11 @@ const MaxBytes = 12 << 20
 
 const (
 	flushEvery    = time.Second
-	ageEvery      = 5 * time.Minute // so that ranks follow the traffic
+	ageEvery      = 5 * time.Minute // how often the keys' check counts are halved, so that they reflect recent traffic
 	surveyTimeout = 5 * time.Second
 	mostLanes     = 4
-	// bytesPerLaneCell divides the budget for the size of a lane. The CPU time of sampling grows with that size. All lanes
-	// take far less than the third of the budget that the history leaves.
+	// A lane (a shard of the per-second buffer) may have one cell per bytesPerLaneCell of the memory budget. Larger lanes
+	// cost more CPU time. The history gets two thirds of the budget, and all lanes need far less than the rest.
 	bytesPerLaneCell = 2048
 )
 
@@ -46,22 +46,21 @@ type Sampler struct {
 	begin     time.Time // times are milliseconds since then, on the monotonic clock
 	cluster   *survey.Cluster
 	topic     *survey.Topic[request, reply]
-	analysing chan struct{} // holds one while the samples of all nodes are in memory
+	analysing chan struct{} // allows one analysis at a time, since it loads the samples of all nodes
 
 	parameters func(limit string) bucket.Limit
 
 	ranks *ranks
 	lanes []*lane
-	// nearby hands out the lanes, mostly the same one to the same core. Checks that wrote to shared memory would take several times
-	// as long to sample.
+	// nearby gives each core mostly the same lane. Sampling would take several times as long if cores shared cache lines.
 	nearby sync.Pool
 
-	mu      sync.Mutex // guards history; it is taken before that of a lane
+	mu      sync.Mutex // guards history; locked before any lane.mu
 	history history
 }
 
-// New returns a sampler that may take so many bytes, and registers it with the cluster. Parameters returns those of a limit, whose
-// kind its proposals get, or zero if it has none.
+// New returns a sampler with a memory budget in bytes, and registers it with the cluster. parameters returns the
+// current parameters of a limit, or the zero value. Suggestions keep the kind of that limit.
 func New(bytes int64, cluster *survey.Cluster, parameters func(limit string) bucket.Limit) *Sampler {
 	s := &Sampler{begin: time.Now(), cluster: cluster, parameters: parameters, analysing: make(chan struct{}, 1), ranks: new(ranks)}
 	for range min(runtime.GOMAXPROCS(0), mostLanes) {
@@ -144,7 +143,7 @@ func (s *Sampler) Run(ctx context.Context) {
 	}
 }
 
-// flush needs the lock.
+// flush moves the buffered checks of all lanes to the history. The caller holds s.mu.
 func (s *Sampler) flush() {
 	batches := map[string]*batch{}
 	for _, l := range s.lanes {

@@ -23,10 +23,11 @@ type Suggestion struct {
 	// Period has the peaks and proposals of a quota or a window, if the sample covers its period.
 	Period  *Peaks   `json:"period,omitempty"`
 	Note    string   `json:"note,omitempty"`    // why nothing of the limit's kind is proposed
-	Caveats []string `json:"caveats,omitempty"` // sentences
+	Caveats []string `json:"caveats,omitempty"` // warnings for the reader, as full sentences
 }
 
-// Peaks is the distribution of the most tokens that each key has asked for in any interval of one length, less its refunds.
+// Peaks is the distribution of the keys' peak usage: the most tokens, net of refunds, that a key has requested in any
+// interval of the length Per.
 type Peaks struct {
 	Per    string    `json:"per"`
 	From   time.Time `json:"from,omitzero"` // the sample reaches from then until now
@@ -76,7 +77,7 @@ func (s *Sampler) Suggest(ctx context.Context, limit string, own *Candidate) (Su
 	var traffic *sample
 	var seen [len(units)]int64
 	for i := range units {
-		if traffic == nil || !traffic.whole { // otherwise the next tier has the same checks, with coarser times
+		if traffic == nil || !traffic.whole { // a complete sample is reused: the next unit has the same checks, with coarser times
 			traffic = s.collect(ctx, limit, i)
 			all.addDefects(traffic)
 		}
@@ -99,7 +100,7 @@ func (s *Sampler) Suggest(ctx context.Context, limit string, own *Candidate) (Su
 	return all, ctx.Err()
 }
 
-// addDefects adds what readers have to know of a sample, unless an earlier one has had it too.
+// addDefects adds the missing nodes and the caveats of a sample, without duplicates.
 func (all *Suggestion) addDefects(s *sample) {
 	for _, m := range s.missing {
 		if !slices.ContainsFunc(all.Missing, func(known survey.Missing) bool { return known.Node == m.Node }) {
@@ -166,7 +167,8 @@ func (all *Suggestion) judgeOwn(own *Candidate, seen []int64) {
 	}
 }
 
-// tooShort returns why a sample says nothing about a limit that takes so long to refill, or "". Both times are in milliseconds.
+// tooShort explains why a sample of the length seen cannot evaluate a limit whose refill time is needed, or returns "".
+// Both are in milliseconds.
 func tooShort(seen, needed int64) string {
 	switch {
 	case needed > retention:
@@ -201,7 +203,7 @@ func (s *sample) peaks(per string, m meter) Peaks {
 	return p
 }
 
-// roundNumbers returns ascending ones around the upper percentiles.
+// roundNumbers returns the capacities to propose: the upper percentiles rounded up, in ascending order.
 func (p *Peaks) roundNumbers() []int64 {
 	numbers := []int64{p.P90, p.P99, p.P999, p.Max}
 	for i := range numbers {
@@ -214,7 +216,8 @@ func (p *Peaks) roundNumbers() []int64 {
 	return numbers
 }
 
-// roundUp returns the lowest number from n on that is a tenth of one of the steps times a power of ten. The steps ascend from 10.
+// roundUp rounds n up to step/10 times a power of ten. For example, the steps 10, 20, 50 give 1, 2, 5, 10, 20 and so
+// on. The steps must ascend from 10.
 func roundUp(n int64, steps ...int64) int64 {
 	for scale := int64(1); scale < math.MaxInt64/100; scale *= 10 {
 		for _, step := range steps {

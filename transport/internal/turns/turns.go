@@ -1,8 +1,8 @@
 // Package turns lets the commands that edit limits take turns across a cluster, so that each sees the result of the one before.
 //
-// Every node has a Queue. A command asks the first two members that respond, in the order of their ids, and has its turn once
-// both have granted it. The fixed order rules out deadlocks, and two commands still meet at one member if a node joins, fails or
-// is unreachable meanwhile. The sides of a network partition do not wait for each other: there, the later edit wins.
+// A turn is a cluster-wide lock. Every node has a Queue, and a command must be granted a turn by the first two members that
+// respond, in the order of their ids. The fixed order prevents deadlocks. Two commands still share one member if a node joins,
+// fails or is unreachable meanwhile. The sides of a network partition do not wait for each other: there, the later edit wins.
 package turns
 
 import (
@@ -18,7 +18,7 @@ import (
 // ErrBusy says that a command has not got its turn in time, and has changed nothing.
 var ErrBusy = errors.New("other edits of the limit take too long, so nothing was changed: try again")
 
-// A Queue grants turns that do not overlap, in the order in which they were asked for. The zero value is ready.
+// A Queue is a FIFO lock on limits and overrides. Only turns with overlapping scopes wait for each other. The zero value is ready.
 type Queue struct {
 	mu    sync.Mutex // guards turns
 	turns []*turn    // running and waiting
@@ -61,7 +61,8 @@ func (q *Queue) Wait(ctx context.Context, scope limits.ID) (end func(), err erro
 	return end, nil
 }
 
-// An Arbiter grants a turn from the Queue of one member, and returns that member's edits of the scope, if they may be news.
+// An Arbiter acquires a turn from the Queue of one member. It returns that member's edits of the scope, or nil if the
+// member is this node.
 type Arbiter func(ctx context.Context, scope limits.ID) (edits []byte, end func(), err error)
 
 // Take waits for a turn. The arbiters are those of all members, in the order of their ids.
@@ -79,7 +80,7 @@ func Take(ctx context.Context, scope limits.ID, arbiters []Arbiter) (messages []
 			end()
 			return nil, nil, ErrBusy
 		} else if err != nil {
-			continue // the other nodes cannot reach it either
+			continue // assume that other nodes cannot reach this member either
 		}
 		if edits != nil {
 			messages = append(messages, edits)

@@ -1,11 +1,11 @@
 // Package waitlist passes the start times of abandoned reservations on to other callers in the same process.
 //
-// An owner cannot take a reservation back: its queue is only a debt, so a refund would give the last start time to two
-// callers. Without this package, callers that give up would leave a full queue in which nobody is served.
+// A key's owner cannot cancel a reservation. It stores the queue only as a negative token balance, so after a refund it would give the
+// last start time to a second caller. Without this package, callers that give up would leave a full queue in which nobody is served.
 //
-// Each start time belongs to one ticket or is vacant, so none is used twice, and none early. A vacancy that becomes due goes
-// to the newest ticket, whose own start time becomes vacant. The oldest ticket would be fairer, but under overload its caller
-// is about to give up too. No ticket starts later than it was told.
+// Each start time belongs to one waiting caller (a ticket) or has been abandoned (a vacancy), so none is used twice or early. A
+// vacancy that becomes due goes to the newest ticket, whose own start time becomes vacant. The oldest ticket would be fairer, but
+// under overload its caller is about to give up too. No ticket starts later than its original time.
 //
 // Vacancies stay in the process that has seen the caller leave. So they need no message, no replication and no state in
 // Redis, and a crash only leaves them unused. The price is that a vacancy expires if this process has no other caller.
@@ -24,15 +24,15 @@ const (
 	mostVacanciesOfLine = mostVacancies / 10
 )
 
-// A Line names reservations that can replace each other.
+// A Line identifies a queue of interchangeable reservations.
 type Line struct {
 	Limit, Key string
 	Cost       int64
 	// The parameters of the rate, so that a vacancy does not outlast an edit or a change of plan.
 	Burst    int64
 	FillTime time.Duration
-	// Terms replaces the three numbers if Limit names several limits. It is any text that has the parameters of each limit.
-	// The costs are then arguments of Join and Standby.
+	// Terms replaces Cost, Burst and FillTime if Limit names several limits. It is any text that has the parameters of
+	// each limit. The costs are then arguments of Join and Standby.
 	Terms string
 }
 
@@ -50,7 +50,7 @@ type List struct {
 type queue struct {
 	line    Line
 	tickets list.List     // of *Ticket, in the order of their arrival
-	vacant  []reservation // ascending
+	vacant  []reservation // abandoned reservations, by start time
 	timer   *time.Timer   // fires at vacant[0]; nil before the first vacancy
 }
 
@@ -75,8 +75,8 @@ type Ticket struct {
 	timer *time.Timer // fires at start
 }
 
-// Join returns a ticket for a reservation that starts after a wait. Costs that are not part of the line may differ
-// between its tickets: a vacancy goes to one whose costs it covers.
+// Join returns a ticket for a reservation that starts after wait. The tickets of a line may have different costs. A
+// ticket takes over an abandoned reservation only if that has reserved at least as much.
 func (l *List) Join(line Line, wait time.Duration, costs ...int64) *Ticket {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -91,8 +91,8 @@ func (l *List) Join(line Line, wait time.Duration, costs ...int64) *Ticket {
 	return l.issue(q, reservation{time.Now().Add(wait), costs}, costs)
 }
 
-// Standby returns a ticket for a caller that got no reservation, or nil if no vacancy starts within maxWait. It takes the
-// last one that does, since the earlier ones go to the newest tickets anyway.
+// Standby gives an abandoned reservation to a caller that got none, or returns nil if none starts within maxWait. It
+// picks the latest such reservation, since the earlier ones go to the newest tickets anyway.
 func (l *List) Standby(line Line, maxWait time.Duration, costs ...int64) *Ticket {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -14,14 +14,14 @@ import (
 // Billing is what a starting node needs from a member to judge whether its own limits file would lose billed usage.
 type Billing struct {
 	Histories replication.BillingHistories `json:"histories"`
-	Edits     [][]byte                     `json:"edits"` // of the billed limits, for limits.Registry.Merge
+	Edits     [][]byte                     `json:"edits"` // runtime edits of the limits with billed usage, for limits.Registry.Merge
 }
 
 // billingSources is how many members are asked, since one may be down or have just started.
 const billingSources = 3
 
-// FetchBilling returns the responses that members send in time. The timeout applies once to the seeds and once to the
-// members, so that a seed which is down leaves time for the others.
+// FetchBilling requests the Billing of a few members, and returns the responses that arrive in time. The timeout
+// applies once to the seeds and once to the members, so that a seed which is down leaves time for the others.
 func (f *Fetcher) FetchBilling(timeout time.Duration) (all []Billing) {
 	if len(f.Gossip.Seeds) == 0 {
 		return nil
@@ -40,7 +40,7 @@ func (f *Fetcher) FetchBilling(timeout time.Duration) (all []Billing) {
 	responses := make(chan *Billing, len(sources))
 	for _, m := range sources {
 		go func() {
-			// A release that ignores Billing takes this for an outdated edition, and sends nothing.
+			// An older release ignores Billing. Edition 1 matches no encoding of its limits file, so it sends no chunk.
 			r, _ := s.topic.AskMember(ctx, m, request{Edition: 1, Billing: true})
 			responses <- r.Billing
 		}()

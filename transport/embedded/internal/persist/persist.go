@@ -76,7 +76,7 @@ type Config struct {
 type Scheduler struct {
 	config    Config
 	eventsLog *datadir.Log    // opened by Restore
-	journals  limits.Journals // likewise
+	journals  limits.Journals // opened by Restore
 
 	snapshotTime     prometheus.Gauge
 	snapshotDuration prometheus.Gauge

@@ -8,7 +8,7 @@ import (
 	"github.com/tokenring/tokenring/redisstore"
 )
 
-// Read fetches the record from Redis. If that fails, the sync loop tries again.
+// Read fetches the record of possibly missing usage from Redis. If that fails, the sync loop tries again.
 func (t *Tracker) Read(ctx context.Context) {
 	if wasRead, _ := t.syncWithRedis(ctx); !wasRead {
 		t.Book.AssumeUsage()
@@ -30,16 +30,17 @@ func (t *Tracker) CountedSince() int64 {
 	return t.register.CountedSince()
 }
 
-// MayLoseUsage reports whether the current terms of a limit conflict with billed usage, or that is still unknown.
+// MayLoseUsage reports whether the current parameters of a limit would discard billed usage. It is also true until
+// Redis has been read.
 func (t *Tracker) MayLoseUsage(name string) bool { return !t.wasRead.Load() || t.Book.IsAtRisk(name) }
 
-// AfterFirstRead returns a store that reads the record before it changes any bucket. If Redis was down when this node started,
-// its limits have yet to be compared with the billed usage.
+// AfterFirstRead wraps store so that it changes no bucket before the Tracker has read its record from Redis. If Redis
+// was down when this node started, the node's limits have yet to be compared with the billed usage.
 func (t *Tracker) AfterFirstRead(store *redisstore.Store) ProtectedStore {
 	return ProtectedStore{store, t}
 }
 
-// A ProtectedStore is the result of AfterFirstRead.
+// A ProtectedStore is a Redis store that protects billed usage from conflicting limits: see AfterFirstRead.
 type ProtectedStore struct {
 	*redisstore.Store
 	tracker *Tracker

@@ -2,8 +2,8 @@ package redisgaps
 
 import "time"
 
-// A Disk keeps the record while this node has unwritten usage and Redis is down. If the node ends then, and has no peer,
-// only its next run can report the loss.
+// A Disk stores the record of possibly missing usage while Redis is down and this node has unwritten usage. If a node
+// without peers stops then, only its next run can report the loss.
 type Disk interface {
 	Read() ([][]byte, error)
 	Replace(records [][]byte) error
@@ -22,11 +22,12 @@ func (t *Tracker) Restore(disk Disk, onError func(error)) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.active = true
-	t.foundAt = time.Now() // an empty Redis must not get the old counted_since back
+	t.foundAt = time.Now() // if Redis is now empty, it has lost its data, so the saved counted_since is void
 	return t.register.Merge(records[0])
 }
 
-// syncWithDisk follows an attempt to store the record in Redis, whose result it gets.
+// syncWithDisk saves the record to disk if Redis has failed (redisErr) while usage is unwritten. It clears the saved
+// copy once Redis has the record.
 func (t *Tracker) syncWithDisk(redisErr error) {
 	needsDisk := redisErr != nil && (t.isOnDisk || len(t.config.Unbilled()) > 0)
 	if t.disk == nil || (!needsDisk && !t.isOnDisk) {

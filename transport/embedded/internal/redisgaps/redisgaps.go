@@ -56,7 +56,7 @@ type Config struct {
 // A Tracker keeps one node's copy of the cluster's record of possibly missing usage in sync with Redis and the other
 // members.
 type Tracker struct {
-	Book *replication.BillingBook // is stored with the record
+	Book *replication.BillingBook // the parameters under which quotas have counted usage; stored in Redis with the gaps
 
 	config  Config
 	cluster *survey.Cluster
