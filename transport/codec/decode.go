@@ -9,16 +9,16 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// How many bytes the parts of a message take in memory, or a little less. Encoded, they can be much smaller:
-// a message within another one takes two bytes, and a number in a list takes one.
+// Approximate sizes of decoded values in memory, in bytes. Encoded, they can be much smaller: a nested message takes
+// two bytes, and a number in a list takes one.
 const (
 	messageSize = 256
 	textSize    = 40
 	numberSize  = 8
 
-	// MaxParts is how many bytes all parts of one message may take together.
+	// MaxParts bounds the memory of all nested messages and list elements of one decoded message, in bytes.
 	MaxParts = 4 << 20
-	// small is the length of an encoded message up to which its parts cannot take more than MaxParts.
+	// small is the encoded length up to which a message cannot exceed MaxParts.
 	small = MaxParts / (messageSize / 2)
 )
 
@@ -82,8 +82,8 @@ func shapeOf(d protoreflect.MessageDescriptor) shape {
 	return s
 }
 
-// weigh subtracts the size of all parts of an encoded message from left, and fails if less than that is left.
-// It refuses data that it cannot read, because the generated code reads some of it all the same.
+// weigh subtracts the decoded size of a message from left, and fails if left becomes negative. It also rejects
+// malformed data, because the generated decoder would accept some of it.
 func (s shape) weigh(data []byte, left *int) error {
 	for len(data) > 0 {
 		number, kind, n := protowire.ConsumeTag(data)
@@ -105,7 +105,7 @@ func (s shape) weigh(data []byte, left *int) error {
 		if kind == protowire.BytesType {
 			value, _ = protowire.ConsumeBytes(value)
 			if p.size == numberSize {
-				count = len(value) // the most numbers that fit
+				count = len(value) // upper bound for a packed list: one byte per number
 			}
 		}
 		*left -= count * p.size

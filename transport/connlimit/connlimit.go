@@ -4,12 +4,11 @@
 //	listener ── Accept ──> room left, for all and for this address? ──> server
 //	                       └ no: closed, counted, logged now and then
 //
-// All listeners of a limiter share its room, and each address may take a part of it. A trusted proxy or
-// caller, such as a load balancer, stands for many clients, so it may take all of the room. A tenth of the
-// room is kept for trusted addresses, so that they can connect while there are many connections from others.
+// All listeners of a limiter share one total, of which each address may use a fraction. A trusted proxy or caller, such
+// as a load balancer, serves many clients, so it may use the whole total. A tenth of the total is reserved for trusted
+// addresses, so that they can connect during a flood from others.
 //
-// A server may know further callers that need many connections. Those that it knows by their address count as
-// trusted (Exempt). Those that first have to present a credential count for their address until then (Vouch).
+// A server can lift the per-address cap for further callers: by their address (Exempt), or once they have presented a credential (Vouch).
 //
 // Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
 // [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
@@ -32,28 +31,27 @@ import (
 // Config says how many connections are allowed.
 type Config struct {
 	Of       string             // name of what is bounded, for logs and metrics, such as "http"
-	Most     int                // connections or streams at once
-	MostEach int                // of them, from one address that is not trusted; by default a tenth of Most
+	Most     int                // maximum number of open connections or streams
+	MostEach int                // maximum per untrusted address; by default a tenth of Most
 	Identity *identity.Resolver // says which addresses are trusted; nil trusts none
 	Metrics  prometheus.Registerer
 	Logger   *slog.Logger
 }
 
-// logPause is how long nothing more is logged after a line, so that a flood of connections does not fill the
-// disk.
+// logPause is the minimum time between two log lines, so that a flood of connections does not fill the disk.
 const logPause = 10 * time.Second
 
-// Limiter counts the connections that are open. All its methods may be called at once.
+// Limiter counts the connections that are open. It is safe for concurrent use.
 type Limiter struct {
 	config Config
 	exempt func(peer netip.Addr) bool // may be nil
-	// capped has the *seat of each connection that counts for its address. The key is the pointer that its
+	// capped has the *seat of each connection that counts towards the per-address cap. The key is the pointer that its
 	// RemoteAddr returns, which no other connection has.
 	capped sync.Map
 
 	mu       sync.Mutex // guards what follows
 	open     int
-	from     map[netip.Prefix]int // connections that are not trusted, by identity.Network; no count is 0
+	from     map[netip.Prefix]int // open untrusted connections, by identity.Network; entries are deleted at 0
 	refused  int                  // connections refused so far
 	unlogged int                  // connections refused since the last line in the log
 	logged   time.Time            // when the last line was logged
@@ -142,9 +140,9 @@ func isPointer(addr net.Addr) bool {
 // methods, it must be called before the limiter is used.
 func (c *Limiter) Exempt(trusted func(peer netip.Addr) bool) { c.exempt = trusted }
 
-// Vouch stops counting a connection for its address, since its caller has presented a credential. It still counts
-// for the total. remote is what RemoteAddr of the connection returns, not a copy. For other connections Vouch takes
-// no lock, so it can be called for every request.
+// Vouch exempts a connection from the per-address cap, since its caller has presented a credential. It still counts
+// towards the total. remote must be the value that RemoteAddr returns, not a copy. Vouch takes no lock if the
+// connection is already exempt, so it can be called for every request.
 func (c *Limiter) Vouch(remote net.Addr) {
 	if !isPointer(remote) {
 		return
@@ -166,13 +164,13 @@ func (c *Limiter) Enter(peer netip.Addr) (leave func(), ok bool) {
 	return func() { c.leave(s) }, true
 }
 
-// A seat is the room that one connection takes.
+// A seat records how one open connection is counted.
 type seat struct {
 	from   netip.Prefix
 	capped bool // it is counted in Limiter.from
 }
 
-// enter returns nil if there is no room.
+// enter counts a connection, or returns nil if that would exceed the total or the per-address cap.
 func (c *Limiter) enter(peer netip.Addr) *seat {
 	trusted := c.config.Identity.Trusts(peer) || c.exempt != nil && c.exempt(peer)
 	from := identity.Network(peer)

@@ -29,22 +29,22 @@ import (
 	"github.com/tokenring/tokenring/transport/identity"
 )
 
-// Config says how much room a queue has. The unit of sizes is up to the caller.
+// Config sets the capacity of a queue. The unit of sizes is up to the caller.
 type Config struct {
-	Room    int                   // for all messages that are worked on at once; one message takes a quarter of it at most
+	Room    int                   // total size of the messages in progress; one message counts as at most a quarter of it
 	Small   int                   // smaller messages do not wait
-	Longest time.Duration         // after which a message gives back its room, even if it is still worked on
+	Longest time.Duration         // a message releases its capacity after this time, even if it is still in progress
 	Metrics prometheus.Registerer // may be nil
 }
 
-// Queue holds some room, and the messages that wait for it. All its methods may be called at once.
+// Queue is a weighted semaphore that serves the addresses of waiting senders round-robin. It is safe for concurrent use.
 type Queue struct {
 	config Config
 
 	mu      sync.Mutex // guards what follows
 	free    int
 	waiting map[netip.Prefix][]*waiter // messages that wait, by identity.Network of their sender; no list is empty
-	next    []netip.Prefix             // networks in waiting, in the order of their turns
+	next    []netip.Prefix             // the keys of waiting, in round-robin order
 }
 
 type waiter struct {
@@ -64,10 +64,9 @@ func New(c Config) *Queue {
 	return q
 }
 
-// ForBatches returns the queue for messages that keep a processor busy. Sizes are in bytes. There is room for
-// some two thousand checks for each processor, so that no processor is idle while messages wait for other
-// nodes. A message that takes more than 100 ms must be waiting for another node or for Redis, and gives back
-// its room.
+// ForBatches returns the queue for CPU-heavy messages. Sizes are in bytes. It admits about two thousand checks per CPU,
+// so that no CPU is idle while messages wait for other nodes. A message that takes more than 100 ms must be waiting for
+// another node or for Redis, and releases its capacity.
 func ForBatches(metrics prometheus.Registerer) *Queue {
 	return New(Config{Room: runtime.GOMAXPROCS(0) * 40 << 10, Small: 1 << 10, Longest: 100 * time.Millisecond, Metrics: metrics})
 }
@@ -88,7 +87,7 @@ type Turn struct {
 	end    func()
 }
 
-// End gives back the room of the message. It may be called twice.
+// End releases the capacity that the message holds. It may be called twice.
 func (t *Turn) End() {
 	if t.end != nil {
 		t.end()
@@ -133,7 +132,7 @@ func (q *Queue) enter(from netip.Prefix, w *waiter) {
 	q.admit()
 }
 
-// leave gives back the room of a message.
+// leave releases the capacity that a message holds.
 func (q *Queue) leave(w *waiter) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -141,8 +140,7 @@ func (q *Queue) leave(w *waiter) {
 	q.admit()
 }
 
-// admit gives messages their turn while there is room, one of each address in turn. The caller holds the
-// lock.
+// admit starts waiting messages while there is capacity, round-robin by address. The caller holds the lock.
 func (q *Queue) admit() {
 	for len(q.next) > 0 {
 		from := q.next[0]
@@ -163,8 +161,7 @@ func (q *Queue) admit() {
 	}
 }
 
-// giveUp marks a message whose caller has given up. If it has had its turn in the meantime, giveUp gives back
-// its room.
+// giveUp cancels a waiting message. If it was admitted in the meantime, giveUp releases its capacity.
 func (q *Queue) giveUp(w *waiter) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

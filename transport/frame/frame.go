@@ -27,7 +27,7 @@ const (
 	writeTimeout = 5 * time.Second
 )
 
-// Errors of Receive about a message. All others mean that the connection has ended.
+// Errors that Receive returns for an invalid message. Any other error means that the connection has ended.
 var (
 	ErrTooLong   = errors.New("receive message: it is too long")
 	ErrMalformed = errors.New("decode message")
@@ -92,8 +92,8 @@ func (c *Conn) send(m Outgoing) error {
 	return err
 }
 
-// reusable returns a buffer for the next message, or nil if it is large. Few messages need a large one, such
-// as the hello in a large cluster, and both ends of each connection would keep it for good.
+// reusable returns the buffer for reuse, or nil if it is large. Large messages are rare, such as the handshake in a
+// large cluster, and both ends of each connection would keep the memory for ever.
 func reusable(room []byte) []byte {
 	if cap(room) > growStep {
 		return nil
@@ -116,7 +116,7 @@ func (c *Conn) Receive(m Incoming) error {
 	if _, err := io.ReadFull(c.in, head[:]); err != nil {
 		return err
 	}
-	announced := int64(binary.BigEndian.Uint32(head[:])) // an int of 32 bits could be negative
+	announced := int64(binary.BigEndian.Uint32(head[:])) // a 32-bit int could overflow
 	if announced > int64(c.most) {
 		return fmt.Errorf("%w: it has %d bytes, expected at most %d", ErrTooLong, announced, c.most)
 	}

@@ -15,8 +15,7 @@ type origin struct {
 	doubt error // why addr does not make the client a trusted caller, or nil
 }
 
-// A doubt is what is wrong with the header that should name the client. Equal requests have equal doubts, so
-// that Clients can be compared.
+// A doubt is an error in the header that should name the client. It is a value type, so that Clients can be compared with ==.
 type doubt struct{ header, what string }
 
 func (d doubt) Error() string { return d.header + " " + d.what }
@@ -28,8 +27,7 @@ const (
 	gapped     = "has an empty entry behind the address, which a client may have written itself"
 )
 
-// These headers are lists, to which each proxy appends the address from which it was asked. All other headers
-// have one address.
+// These headers are lists, to which each proxy appends the address of its own peer. All other headers have one address.
 const (
 	forwardedFor = "X-Forwarded-For"
 	forwarded    = "Forwarded"
@@ -46,14 +44,12 @@ func (r *Resolver) PassedOn(has func(header string) bool) bool {
 	return !strings.EqualFold(r.header, forwardedFor) && slices.ContainsFunc(passedOn, has)
 }
 
-// forwardedNodes returns the addresses from which each proxy was asked, as Forwarded headers (RFC 7239) name
-// them:
+// forwardedNodes returns the for= addresses in Forwarded headers (RFC 7239):
 //
 //	Forwarded: for=192.0.2.60;proto=http, for="[2001:db8::17]:4711"
 //
-// Each element of the list gives one entry. If it has no address that can be read, the entry is a text that
-// is no address. So is the only entry of a value with an open quote: a client may have written the quote to
-// hide what the proxies append.
+// Each element of the list gives one entry, which is an invalid address if the element has none. A header value with an unclosed
+// quote gives a single invalid entry, since a client may have written the quote to hide what the proxies append.
 func forwardedNodes(values []string) (nodes []string) {
 	for _, value := range values {
 		if _, _, _, open := cutUnquoted(value, 0); open {

@@ -58,7 +58,7 @@ type Config struct {
 	TrustedCallers []netip.Prefix
 	// TrustClientID makes every client a trusted caller.
 	TrustClientID bool
-	// Tokens are the tokens that clients may show. If nil, clients need none, and none is looked at.
+	// Tokens are the bearer tokens that clients may present. If nil, Authorization headers are ignored.
 	Tokens *Tokens
 	// Refused is called for each client that is refused because of its token, or because it has none. It may
 	// be nil.
@@ -123,7 +123,7 @@ func (r *Resolver) Header() string { return r.header }
 type Client struct {
 	Addr    netip.Addr // never an IPv4-mapped IPv6 address, and without a zone
 	Trusted bool       // it is a trusted caller: it may send keys, inline limits and negative costs
-	Bearer  bool       // it has shown a valid token
+	Bearer  bool       // it has presented a valid token
 	// Doubt is why the client is not trusted although its address is that of a trusted caller. It is nil in
 	// all other cases.
 	Doubt error
@@ -231,17 +231,16 @@ type Evidence struct {
 	ForwardedFor  []string   // the values of the header that Resolver.Header names
 	Passed        bool       // the result of Resolver.PassedOn, if ForwardedFor is empty
 	Authorization string     // the value of this header; only needed if Resolver.WantsTokens
-	Certified     bool       // the peer has shown a certificate that makes it a trusted caller
+	Certified     bool       // the peer has presented a client certificate that makes it a trusted caller
 }
 
-// Admit returns the client that has sent a request, and an error if it may not ask: one that wraps
-// [ErrToken], or a [*RightError]. An unknown token is refused even where none is needed, since its sender
-// relies on the rights of the token. A certificate makes only the peer itself a trusted caller, and not the
-// clients of a proxy.
+// Admit returns the client that has sent a request. If it may not send checks, the error wraps [ErrToken] or is a
+// [*RightError]. An unknown token is refused even where none is needed, since its sender relies on the token's
+// permissions. A certificate makes only the peer itself a trusted caller, and not the clients of a proxy.
 func (r *Resolver) Admit(e Evidence) (Client, error) {
 	c, doubt := r.resolve(e)
 	c, err := r.authenticate(c, e, doubt == nil && e.certifies(c))
-	if !c.Trusted { // a trusted caller names its keys
+	if !c.Trusted { // a trusted caller sends its own keys, so its address does not matter
 		r.watchLoopback(e, c)
 	}
 	return c, err
@@ -330,11 +329,11 @@ func (r *Resolver) Named(gateway netip.Addr, value string) string {
 	return bucket.KeyOf(value) // signed tokens, for example, can be longer than keys may be
 }
 
-// isAddress reports whether overrides and bans take a key for an address or a network. They accept more than a list of proxies does,
-// such as a zone.
+// isAddress reports whether overrides and bans would interpret key as an IP address or network. Unlike ParsePrefixes,
+// they also accept an IPv6 zone, for example.
 func isAddress(key string) bool {
 	if !strings.ContainsAny(key, ".:") {
-		return false // without the errors that the parsers would build
+		return false // fast path: the parsers would allocate errors
 	}
 	if _, err := netip.ParseAddr(key); err == nil {
 		return true

@@ -5,15 +5,16 @@ import (
 	"sync/atomic"
 )
 
-// suspiciousRun is how often in a row a proxy may name a loopback client. An operator who tries a gateway sends fewer requests,
-// and those of other clients interrupt the run of a local probe.
+// suspiciousRun is how many consecutive requests of a proxy must name a loopback client to cause a warning. A manual
+// test sends fewer, and real traffic resets the count between local health probes.
 const suspiciousRun = 20
 
-// loopbackRuns counts these requests by the last byte of the proxy's address, which needs no lock and no bound.
+// loopbackRuns counts consecutive requests with a loopback client, by the last byte of the proxy's address. A fixed
+// array needs no lock or eviction.
 type loopbackRuns [256]atomic.Uint32
 
-// watchLoopback advises if a trusted proxy keeps naming a loopback address as its client. That is another hop on the proxy's
-// host, such as Traefik's internal router or a tunnel.
+// watchLoopback warns if a trusted proxy keeps naming a loopback address as its client. The likely cause is another hop
+// on the proxy's host, such as Traefik's internal router or a tunnel.
 func (r *Resolver) watchLoopback(e Evidence, c Client) {
 	if len(e.ForwardedFor) == 0 || !r.IsProxy(e.Peer) {
 		return

@@ -40,8 +40,7 @@ func parsePrefix(s string) (netip.Prefix, bool) {
 		}
 		p = netip.PrefixFrom(addr, addr.BitLen())
 	}
-	// ::ffff:10.0.0.0/8, for example, is not the network 10.0.0.0/8 that was probably meant: that is /104
-	// there.
+	// Reject ::ffff:10.0.0.0/8, for example: the IPv4-mapped form of 10.0.0.0/8 ends in /104.
 	if p.Addr().Is4In6() && p.Bits() < mappedBits {
 		return netip.Prefix{}, false
 	}

@@ -44,9 +44,8 @@ func (e *RightError) Error() string {
 	return fmt.Sprintf("this token lacks a permission: expected one with the permission %s", e.Wanted)
 }
 
-// Tokens are the secret texts by which a node knows its clients, and the rights that each of them gives. A
-// client shows its token in the header Authorization: Bearer TOKEN. So it can have rights that its address
-// does not have.
+// Tokens are the bearer tokens by which a node authenticates clients, with the permissions of each. A client sends its
+// token in the header Authorization: Bearer TOKEN, and can thus get permissions that its address does not give it.
 //
 // Tokens are safe for concurrent use, also while they are replaced. Only their SHA-256 digests are kept in
 // memory. So the time of a lookup does not tell how much of a guessed token is right.
@@ -117,7 +116,7 @@ func (t *Tokens) Replace(file []byte) error {
 	next := &grants{anonymous: anonymous, unsaid: content.Anonymous.IsZero(), known: map[[sha256.Size]byte]*grant{}}
 	for i, e := range content.Tokens {
 		if err := next.add(e); err != nil {
-			if len(e.Token) < shortestToken { // the name may be the token
+			if len(e.Token) < shortestToken { // name and token may be swapped, and the error must not leak a token
 				e.Name = unlessToken(e.Name)
 			}
 			return fmt.Errorf("read tokens: %w", at(e.line, "tokens[%d] (%q): %v", i, e.Name, err))
@@ -210,7 +209,7 @@ func fault(err error, wanted string) error {
 	return at(line, "%s", wanted)
 }
 
-// unlessToken returns a text of the file for an error, or a stand-in if it is long enough to be a misplaced token.
+// unlessToken returns text for an error message, or "..." if it is long enough to be a misplaced token.
 func unlessToken(text string) string {
 	if len(text) >= shortestToken {
 		return "..."

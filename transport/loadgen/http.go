@@ -84,8 +84,8 @@ func (a *httpAsker) check(into []byte, key string) []byte {
 	return append(strconv.AppendQuote(append(into, `"key":`...), key), '}')
 }
 
-// count reads no more of an answer than it must. A key cannot be mistaken for a field, since its quotes would
-// be escaped.
+// count tallies a response by searching for substrings, without parsing JSON. A key cannot be mistaken for a field,
+// since its quotes would be escaped.
 func (a *httpAsker) count(checks int, t *Tally) error {
 	status, body := a.response.StatusCode(), a.response.Body()
 	switch {

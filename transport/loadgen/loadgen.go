@@ -61,7 +61,7 @@ func (t *Tally) add(other Tally) {
 	t.Errors += other.Errors
 }
 
-// Config says how to ask. Zero values stand for the defaults.
+// Config describes the load. Zero values stand for the defaults.
 type Config struct {
 	Callers  int           // callers that ask at the same time; by default 64
 	Batch    int           // checks in a call; by default 1
@@ -84,7 +84,7 @@ type Config struct {
 // A Call is one call of an open loop.
 type Call struct {
 	Due  time.Time     // its scheduled start
-	Took time.Duration // from then on
+	Took time.Duration // latency, measured from Due
 	Tally
 }
 
@@ -156,7 +156,7 @@ func record(h *hdrhistogram.Histogram, took time.Duration, calls int64) {
 // their own.
 const errorPause = 10 * time.Millisecond
 
-// Run asks until the time is up or ctx ends.
+// Run sends checks until the time is up or ctx ends.
 func Run(ctx context.Context, c Config) (*Result, error) {
 	c = c.withDefaults()
 	if !(c.Rate >= 0 && c.Rate <= MaxRate) {
@@ -190,7 +190,7 @@ func Run(ctx context.Context, c Config) (*Result, error) {
 	c.Measured(true)
 	waitUntil(ctx, end)
 	if c.Rate > 0 {
-		wait() // its last calls belong to the measurement
+		wait() // the last calls of an open loop belong to the measurement
 	}
 	r.CPU = cpuTime() - before
 	c.Measured(false)
@@ -250,7 +250,7 @@ func noAnswer(took time.Duration) error {
 
 // repeat is the closed loop of one caller.
 func (k *caller) repeat(ctx context.Context, begin, end time.Time) {
-	// Each caller has a context of its own, as requests have in a server. All would wait for the lock of one.
+	// Each caller has its own context, as requests have in a server. A shared one would cause lock contention.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	for last := time.Now(); ctx.Err() == nil; {

@@ -37,7 +37,7 @@ func (runtimeAlarm) Close() error { return nil }
 // later call without that delay being measured.
 type schedule struct {
 	perSecond         float64   // calls
-	first, begin, end time.Time // of the warm-up, and of the measurement
+	first, begin, end time.Time // start of the warm-up, and start and end of the measurement
 
 	lag     *hdrhistogram.Histogram // from the scheduled start of a call until a caller had it
 	overdue *hdrhistogram.Histogram // how long each call that was never started had been due

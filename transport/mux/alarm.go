@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// A mux has one timer, for the time limits of all calls and for ackWait. It is moved only to an earlier time, and is not
-// stopped when a call ends. Nearly all calls end in time, so it is set far less often than a message is sent. A timer for
-// each call or message would often have to interrupt the thread that waits for the network.
+// A mux has one timer for the timeouts of all calls and for ackWait. It is only ever moved earlier, and is not stopped
+// when a call ends, so it is reset far less often than a message is sent. A timer per call or message would often have
+// to wake the thread that is blocked in the network poller.
 
-// setAlarm makes the timer ring at the given time or before. The lock is held.
+// setAlarm makes the timer fire no later than at. The lock is held.
 func (m *Mux[Q, A]) setAlarm(at time.Time) {
 	if !m.alarmAt.IsZero() && !at.Before(m.alarmAt) {
 		return
@@ -24,9 +24,10 @@ func (m *Mux[Q, A]) setAlarm(at time.Time) {
 	}
 }
 
-// ring ends the calls whose time is over, and lets the writer go on after ackWait.
+// ring is the timer's callback. It fails the calls that have timed out, and wakes the writer after ackWait.
 func (m *Mux[Q, A]) ring() {
-	// A timer's goroutine runs before those that are queued. It has to be as late as they are, since the reader may be among them.
+	// Go runs a timer's goroutine before other runnable ones. Yield, so that the reader can first deliver the responses
+	// that have arrived.
 	runtime.Gosched()
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -46,14 +47,14 @@ func (m *Mux[Q, A]) ring() {
 const (
 	// shortestPause is by how much a timer must be late to show that this process was not running, or has a backlog.
 	shortestPause = 5 * time.Millisecond
-	// maxExcuses lets a call end also in a process that is always short of CPU time. A question and its answer each pass several
-	// goroutines, and can be held up before each.
+	// maxExcuses bounds how often a call's timeout is extended, so that it ends even under constant CPU starvation. One
+	// extension is not enough: a request and its response pass several goroutines, and each can be delayed.
 	maxExcuses = 8
 )
 
-// excusePause extends a call whose time has run out during a pause of this process, and reports whether it has. The answers
-// may be waiting to be read, so the other side is not to blame. The call gets as long as it is overdue, up to its original time.
-// The lock is held.
+// excusePause extends the timeout of a call that has expired while this process was stalled, and reports whether it
+// has. The response may already be waiting to be read. The extension is the time by which the call is overdue, up to
+// its original timeout. The lock is held.
 func (m *Mux[Q, A]) excusePause(c *call[Q, A], now time.Time) bool {
 	overdue := now.Sub(c.expires)
 	if overdue < shortestPause || c.within <= 0 || c.excuses == maxExcuses {

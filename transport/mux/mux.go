@@ -1,19 +1,16 @@
-// Package mux lets many callers share one stream of questions and answers. Nodes ask each other through it,
-// and the Go client asks nodes.
+// Package mux multiplexes the requests ("questions") and responses ("answers") of many callers over one stream. Nodes
+// use it to call each other, and the Go client to call nodes.
 //
 //	Do ──> queue ──> writer ── Send, up to MaxBatch at once ──> stream
 //	Do <── pending <── reader ── Recv <──────────────────────── stream
 //
-// Questions travel in batches, which grow with the load: the writer sends everything that is queued, and more
-// questions queue up until something comes back. A single caller never waits, and neither does a full message.
-// With many callers, a message has as many questions as are asked in the time of an answer, and all of them
-// share the cost of waking two processes. Each question has a number and its answer carries the same one, so
-// answers may come in any order.
+// Requests are batched as in Nagle's algorithm: the writer sends everything that is queued, and further requests queue up until a response
+// arrives. A single caller never waits, and neither does a full message. Under load, a message thus has the requests of one round trip,
+// which share the cost of waking two processes. A response carries the number of its request, so responses may come in any order.
 //
-// Calls take turns: a message takes a few questions of each call in the queue. So a single question among
-// many calls of a thousand waits for one turn of each call, and not for all their questions. The questions of
-// one call are sent in their order. The queue needs no bound of its own: all that is in it belongs to callers
-// that wait, and they wait only for their own time limit.
+// Calls are served round-robin: a message takes a few requests from each queued call. So a single request does not wait
+// for all requests of the large batches before it. The requests of one call are sent in order. The queue needs no
+// bound, since each entry belongs to a blocked caller that has a timeout.
 //
 // The mux opens its stream itself, and opens it again when it has ended:
 //
@@ -55,7 +52,7 @@ type Stream[Q, A any] interface {
 	Recv() ([]A, error)
 }
 
-// Config says how a Mux talks. Zero values stand for the defaults.
+// Config configures a Mux. Zero values stand for the defaults.
 type Config[Q, A any] struct {
 	// Open returns a new stream, which must end with the context.
 	Open func(context.Context) (Stream[Q, A], error)
@@ -69,7 +66,7 @@ type Config[Q, A any] struct {
 	Linked func(*Q) bool
 
 	MaxBatch    int           // most questions in one message; by default 512
-	MaxTurn     int           // most questions of one call in a turn; by default 16
+	MaxTurn     int           // most questions of one call per round-robin turn; by default 16
 	OpenTimeout time.Duration // for one attempt to open a stream; by default 1 s
 	MinBackoff  time.Duration // shortest time between two attempts; by default 25 ms
 	MaxBackoff  time.Duration // longest time between two attempts; by default 500 ms
@@ -101,25 +98,25 @@ const (
 	closed
 )
 
-// A call is one run of Do. Its questions are answered one by one. Calls are used again.
+// A call is the state of one invocation of Do. Calls are pooled.
 type call[Q, A any] struct {
-	done chan struct{} // has room for one item, which is sent when no question is left
+	done chan struct{} // signalled when no question is left; capacity 1
 
-	// What follows is guarded by the lock of the mux. Once done has its item, err and reusable do not change.
+	// Mux.mu guards the fields below. Once done is signalled, err and reusable do not change.
 	questions []Q
 	answers   []A
 	answered  []bool
 	sent      int           // how many questions were sent
 	left      int           // how many questions have no answer yet; 0 when the caller has given up
 	queued    bool          // the call is in the queue
-	reusable  bool          // the mux has no further use for it
-	expires   time.Time     // when the time that the caller has given is over
+	reusable  bool          // the call may be returned to the pool
+	expires   time.Time     // when the call times out
 	deadline  time.Time     // of the caller's context, or zero
-	within    time.Duration // the time that the caller has given
-	excuses   int           // how often a pause of this process has extended expires
-	position  int           // in Mux.open
+	within    time.Duration // the timeout that was passed to Do
+	excuses   int           // how often expires was extended because this process stalled
+	position  int           // index in the heap Mux.open
 	err       error         // why questions were not answered
-	round     uint64        // grows when the caller gives up, so that answers to earlier questions are dropped
+	round     uint64        // generation, incremented when the caller gives up, so that late answers are dropped
 }
 
 // timeLeft returns how long the caller still waits.
@@ -140,7 +137,7 @@ type inFlight[Q, A any] struct {
 // waits reports whether the caller still waits for the answer.
 func (s *inFlight[Q, A]) waits() bool { return s.call != nil && s.round == s.call.round }
 
-// Mux shares one stream between callers. All its methods may be called at once.
+// Mux shares one stream between callers. It is safe for concurrent use.
 type Mux[Q, A any] struct {
 	config Config[Q, A]
 	calls  sync.Pool
@@ -150,11 +147,11 @@ type Mux[Q, A any] struct {
 	queue   []*call[Q, A]
 	pending []inFlight[Q, A] // questions without an answer, by number, from the one that was sent first
 	first   uint64           // number of the first question in pending
-	wake    chan struct{}    // has room for one item, which is sent when the writer can send a message
+	wake    chan struct{}    // signals that the writer can send a message; capacity 1
 	ackBy   time.Time        // until when the writer waits for an answer; zero if one has come since its last message
 	open    byExpiry[Q, A]
 	alarm   *time.Timer // nil before the first call
-	alarmAt time.Time   // when it rings; zero if it is not set
+	alarmAt time.Time   // when alarm fires; zero if it is not set
 
 	cancel    context.CancelFunc
 	running   sync.WaitGroup
@@ -204,10 +201,9 @@ func (m *Mux[Q, A]) Up() bool {
 // Do asks all questions and waits for their answers, until the given time is over or ctx ends. answers[i] is
 // the answer to questions[i] if answered[i] is set. The error says why the others have none.
 //
-// When the time is over, the error is context.DeadlineExceeded, and when ctx ends, it is that of ctx. In both
-// cases it is also ErrLate if a question was sent. Tag gets the time that is left until the earlier of the
-// two. (The time is a parameter because a context with a timeout for each question would cost more than
-// everything else here.) If this process is paused while the time runs out, the call gets some of it back.
+// After the timeout within, the error is context.DeadlineExceeded, and when ctx ends, it is that of ctx. Either also matches
+// ErrLate if a question was sent. Tag gets the time left until the earlier of the two deadlines. The timeout is extended if it
+// expires while this process is stalled. It is a parameter because context.WithTimeout would cost more than the rest of the call.
 //
 // The mux does not use the slices after Do has returned, but values that the questions point to may still be
 // on their way.
@@ -286,9 +282,8 @@ func (m *Mux[Q, A]) settle(c *call[Q, A], questions int) {
 	}
 }
 
-// batch moves questions from the queue into the given slice, up to the size of a message. It takes a turn of
-// each call, again and again. Questions of callers that have given up are dropped, so that the other side
-// does not act on them.
+// batch moves up to one message of questions from the queue into the given slice, round-robin over the calls. Questions
+// of callers that have given up are dropped, so that the other side does not act on them.
 func (m *Mux[Q, A]) batch(into []Q) []Q {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -324,15 +319,15 @@ func (m *Mux[Q, A]) batch(into []Q) []Q {
 	rest := copy(m.queue, m.queue[n:])
 	clear(m.queue[rest:])
 	m.queue = m.queue[:rest]
-	if len(into) > 0 && len(m.queue) == 0 { // a full message is followed at once, since waiting could not enlarge the next one
+	if len(into) > 0 && len(m.queue) == 0 { // wait only if the queue is empty; the rest after a full message is sent at once
 		m.ackBy = now.Add(ackWait)
 	}
 	m.callWriter(now)
 	return into
 }
 
-// turnOf returns how many of the unsent questions of a call go into a message that has room for so many more. It is 0 if
-// the first ones are linked and need a message with more room.
+// turnOf returns how many of a call's unsent questions to add to a message that can take room more. It returns 0 if the
+// first ones must stay together (Config.Linked) and do not fit.
 func (m *Mux[Q, A]) turnOf(unsent []Q, room int) int {
 	turn := min(m.config.MaxTurn, room, len(unsent))
 	splitsLink := func(n int) bool { return m.config.Linked != nil && n < len(unsent) && m.config.Linked(&unsent[n-1]) }

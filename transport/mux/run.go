@@ -75,8 +75,8 @@ func (m *Mux[Q, A]) write(ctx context.Context, s Stream[Q, A]) {
 			return
 		case <-m.wake:
 		}
-		// Callers that are about to ask get into the same message. After a message with one question there are
-		// probably none, and yielding would only wake another thread.
+		// Yield, so that runnable callers can join this batch. After a batch of one there are probably none, and yielding
+		// would only wake another thread.
 		if len(batch) > 1 {
 			runtime.Gosched()
 		}

@@ -28,8 +28,9 @@ type Expiry struct {
 	Ending bool      // by the rule of Certificates.Ending
 }
 
-// Expiries returns the expiry of the certificate, and that of the CAs that matter. For a node, those are its own issuers: each other
-// node vouches for its own. For clients, they are all CAs that the file has no renewal of, since any of them may be in use.
+// Expiries returns the expiry of the certificate, and the earliest expiry of the relevant CAs. For a node certificate,
+// those are its issuers, since every node reports its own chain. For client ports, they are all client CAs, except
+// those that the file also has in a renewed version.
 func (c *Certificates) Expiries() (own, ca Expiry) {
 	i := c.current.Load()
 	if c.ofNode {

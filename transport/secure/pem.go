@@ -8,10 +8,9 @@ import (
 	"regexp"
 )
 
-// The PEM library skips every block that it cannot read. If it skipped an authority, the nodes of that
-// authority would be shut out without any message. So the functions here first find each block, and then
-// decode it on its own, so that one that cannot be read is an error. This also allows a byte-order mark in a
-// file, and a missing line end between two files that were joined.
+// encoding/pem skips every block that it cannot read. If it skipped a CA, the nodes of that CA would be rejected
+// without any message. So this file finds the blocks itself and decodes each separately, which makes a damaged one an
+// error. It also tolerates a byte-order mark, and a missing newline between concatenated files.
 
 // marker matches the BEGIN or END line of a block. It also matches one that was cut off or changed by an
 // editor, so that an error can name it.
@@ -92,7 +91,7 @@ func joined(list []block) []byte {
 	return text
 }
 
-// authoritiesOf returns the certificates of a file that may contain nothing else.
+// authoritiesOf parses a CA file, which must contain only certificates.
 func authoritiesOf(file []byte) ([]*x509.Certificate, error) {
 	list, err := blocksOf(file)
 	if err != nil {

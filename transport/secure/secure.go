@@ -18,53 +18,51 @@ import (
 	"time"
 )
 
-// ErrStranger is wrapped by the error about another node that has no certificate from one of the authorities.
+// ErrStranger is wrapped by the error about a node that has no certificate from a trusted CA.
 var ErrStranger = errors.New("no certificate from a CA of this cluster")
 
 var errNone = errors.New("there is no certificate: expected PEM")
 
 // A FileError says what is wrong with one of the files.
 type FileError struct {
-	File int // 0 is the certificate, 1 its key, 2 the authorities
+	File int // 0 is the certificate, 1 its key, 2 the CA file
 	Err  error
 }
 
 func (e *FileError) Error() string { return e.Err.Error() }
 func (e *FileError) Unwrap() error { return e.Err }
 
-// Certificates are a certificate with its key, and the authorities from which others must have their
-// certificates.
+// Certificates are a certificate with its key, and the CAs that verify the other end of a connection.
 type Certificates struct {
 	current atomic.Pointer[identity]
-	ofNode  bool          // other nodes check the certificate, with the same authorities
-	apart   *Certificates // certificates that must have other authorities; nil for none
+	ofNode  bool          // other nodes verify the certificate against the same CAs
+	apart   *Certificates // must share no CA with these certificates; may be nil
 }
 
 // An identity is what was read from one set of files. It never changes.
 type identity struct {
 	own         tls.Certificate
-	expires     time.Time // when the certificate expires, or for a node, its authority if that is earlier
+	expires     time.Time // when the certificate expires, or for a node, its CA if that is earlier
 	shown       []*x509.Certificate
-	issuers     []*x509.Certificate // for a node, the rest of the chain that lasts longest
+	issuers     []*x509.Certificate // for a node, the issuers in the verified chain that expires last
 	authorities []*x509.Certificate
-	pool        *x509.CertPool // the authorities; nil if others need no certificate
+	pool        *x509.CertPool // the CAs; nil if others need no certificate
 }
 
-// New returns certificates from the contents of PEM files: a certificate, its key and, if the certificates of
-// others are to be checked, the authorities.
+// New returns certificates from the contents of PEM files: a certificate, its key and, optionally, the CAs that verify the other end.
 func New(files ...[]byte) (*Certificates, error) {
 	c := &Certificates{}
 	return c, c.Replace(files...)
 }
 
-// NewNode is New for a node. Other nodes with the same authorities must accept its certificate.
+// NewNode is New for a node's peer certificate, which must be valid for the given CAs.
 func NewNode(files ...[]byte) (*Certificates, error) {
 	c := &Certificates{ofNode: true}
 	return c, c.Replace(files...)
 }
 
-// KeepApart makes sure that c and other never have an authority in common, also after later calls of Replace.
-// It must be called before either of them is replaced.
+// KeepApart makes sure that c and other never have a CA in common, even after later calls of Replace. It must be called
+// before either of them is replaced.
 func (c *Certificates) KeepApart(other *Certificates) error {
 	c.apart, other.apart = other, c
 	return c.current.Load().apartFrom(other)
@@ -85,8 +83,7 @@ func (c *Certificates) Replace(files ...[]byte) error {
 	return err
 }
 
-// read also returns the certificates that this program shows to others: its own one, and those between it and
-// an authority.
+// read parses the PEM files. shown is the chain that this process presents: the leaf and any intermediates.
 func read(files [][]byte) (i *identity, shown []*x509.Certificate, err error) {
 	if len(files) < 2 || len(files) > 3 {
 		return nil, nil, fmt.Errorf("%d files: expected a certificate, a key and optionally a CA", len(files))
@@ -127,7 +124,7 @@ func poolOf(list []*x509.Certificate) *x509.CertPool {
 	return pool
 }
 
-// proveNode checks that other nodes accept the certificate, and finds out until when they do.
+// proveNode verifies the certificate as other nodes would, and records when its chain expires.
 func (i *identity) proveNode(shown []*x509.Certificate) error {
 	chains, err := i.verify(shown, x509.ExtKeyUsageAny)
 	if err != nil {
@@ -142,8 +139,8 @@ func (i *identity) proveNode(shown []*x509.Certificate) error {
 	return nil
 }
 
-// apartFrom returns an error if the other certificates have an authority with the same key. It compares keys
-// because a renewed authority often keeps its key.
+// apartFrom returns an error if the other certificates have a CA with the same public key. It compares keys because a
+// renewed CA often keeps its key.
 func (i *identity) apartFrom(other *Certificates) error {
 	if other == nil {
 		return nil
@@ -158,10 +155,8 @@ func (i *identity) apartFrom(other *Certificates) error {
 	return nil
 }
 
-// Between returns the TLS settings for both ends of a connection between nodes. Each node must have a
-// certificate from one of the authorities. The names in it are not checked, since nodes find each other by
-// address. So each certificate from these authorities makes its owner a node, and the authorities must be
-// used for nodes alone.
+// Between returns the mTLS settings for both ends of a connection between nodes. Host names are not verified, since nodes find
+// each other by address. Any certificate from the CAs is thus accepted as a node, so they must sign only node certificates.
 func (c *Certificates) Between() *tls.Config {
 	t := c.settings()
 	t.ClientAuth = tls.RequireAnyClientCert
@@ -178,9 +173,8 @@ var safeSuites = []uint16{
 	tls.TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256, tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
 }
 
-// ForClients returns the TLS settings of a server for all clients. If there are authorities, a client may
-// show a certificate from one of them, and is refused if it shows any other certificate. Clients may use TLS
-// 1.2, since some gateways know nothing newer (nginx before 1.23.4, and Envoy unless it is configured).
+// ForClients returns the TLS settings for client ports. If there are CAs, a client certificate is optional, but must be valid if it is
+// presented. Clients may use TLS 1.2, since some gateways support nothing newer (nginx before 1.23.4, and Envoy by default).
 func (c *Certificates) ForClients() *tls.Config {
 	t := c.settings()
 	t.MinVersion, t.CipherSuites = tls.VersionTLS12, safeSuites
@@ -203,7 +197,7 @@ func (c *Certificates) ForClients() *tls.Config {
 	return t
 }
 
-// Known reports whether a client of ForClients has shown a certificate.
+// Known reports whether a client has presented a certificate. With the settings of ForClients, that certificate has been verified.
 func Known(s tls.ConnectionState) bool { return len(s.PeerCertificates) > 0 }
 
 func (c *Certificates) settings() *tls.Config {
@@ -211,13 +205,12 @@ func (c *Certificates) settings() *tls.Config {
 		MinVersion:           tls.VersionTLS13,
 		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &c.current.Load().own, nil },
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &c.current.Load().own, nil },
-		// With a session ticket, a client or node would not have to show its certificate again.
+		// With a session ticket, a client or node would not have to present its certificate again.
 		SessionTicketsDisabled: true,
 	}
 }
 
-// verify returns an error if the other end of a connection between nodes has no certificate from one of the
-// authorities.
+// verify returns an error if the other node has no certificate from one of the CAs.
 func (c *Certificates) verify(s tls.ConnectionState) error {
 	if len(s.PeerCertificates) == 0 {
 		return fmt.Errorf("verify certificate: %w: there is none", ErrStranger)
@@ -228,20 +221,18 @@ func (c *Certificates) verify(s tls.ConnectionState) error {
 	return nil
 }
 
-// mostShown is how many certificates the other end of a connection may show. The library would check up to a
-// hundred signatures, which takes half a second, before it finds that none fits.
+// mostShown bounds the length of the chain that the other end may present. crypto/x509 would check up to a hundred
+// signatures, which takes half a second, before it rejects a chain.
 const mostShown = 4
 
-// verify returns the chains from the first of the shown certificates to the authorities. The others may be
-// links of these chains.
+// verify returns the chains from the leaf shown[0] to the CAs. The rest of shown are intermediates.
 func (i *identity) verify(shown []*x509.Certificate, use x509.ExtKeyUsage) ([][]*x509.Certificate, error) {
 	if len(shown) > mostShown {
 		return nil, fmt.Errorf("%d certificates were presented: expected at most %d", len(shown), mostShown)
 	}
 	authorities := i.pool
 	if authorities == nil {
-		// With nil, the library would accept the authorities of the system, from which everybody can get a
-		// certificate.
+		// With nil, crypto/x509 would trust the system's CAs, from which anybody can get a certificate.
 		authorities = x509.NewCertPool()
 	}
 	return shown[0].Verify(x509.VerifyOptions{

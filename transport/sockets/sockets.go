@@ -37,8 +37,8 @@ func Accept(l net.Listener, stop <-chan struct{}, report func(error)) (net.Conn,
 	}
 }
 
-// SilentGrace is how long a server that shuts down waits for the first request of a connection. That request may be on its
-// way, and clients do not repeat it. But some open connections in advance, for which the HTTP libraries would wait 5 s.
+// SilentGrace is how long a server that shuts down waits for the first request of a connection. That request may be in flight, and
+// clients do not retry it. The HTTP libraries would wait 5 s, so connections that clients open in advance would delay the shutdown.
 const SilentGrace = 500 * time.Millisecond
 
 // How long and how much Linger reads at most.
@@ -47,9 +47,8 @@ const (
 	lingerBytes = 16 << 20
 )
 
-// Linger ends sending, and discards for a while what the client still sends. Some clients read the last reply only
-// after they have sent everything, and would see a reset instead. Errors do not matter, since the caller closes the
-// connection next.
+// Linger half-closes a connection, and discards for a while what the client still sends. Some clients read the last reply only after
+// they have sent everything, and would see a reset instead. Errors do not matter, since the caller closes the connection next.
 func Linger(c net.Conn) {
 	half, ok := c.(interface{ CloseWrite() error })
 	if !ok || half.CloseWrite() != nil || c.SetReadDeadline(time.Now().Add(lingerTime)) != nil {
