@@ -156,7 +156,7 @@ func (n *Node) resolve(b *batch, i int, t *bucket.Take) *limits.Rule {
 	if c.Cost == bucket.Unlock {
 		t.Cost = unlockCost(rule.Limit, n.pauseObstacle() == nil) // not a.CanPause: a pause outlasts the removal of max_pause
 	}
-	hasEarlierTerms := isHidden && b.limits.Hidden(name) != nil
+	hasEarlierTerms := isHidden && limit.hasHiddenRule
 	if !c.Inline && !hasEarlierTerms && t.Op() != bucket.OpPeek {
 		n.witness(b.limits, name, true)
 	}

@@ -10,13 +10,14 @@ import (
 
 // A preparedLimit has what is the same for all checks of one limit name. It is built with the set of limits, and is immutable.
 type preparedLimit struct {
-	name         string
-	counts       *checkCounts
-	ruleOf       func(key string) *limits.Rule // nil if the name is only a label of metrics
-	colocateWith string
-	maxPause     time.Duration
-	base         bucket.Limit // the parameters of keys without an override or a plan
-	baseTraits   traits
+	name          string
+	counts        *checkCounts
+	ruleOf        func(key string) *limits.Rule // nil if the name is only a label of metrics
+	colocateWith  string
+	maxPause      time.Duration
+	base          bucket.Limit // the parameters of keys without an override or a plan
+	baseTraits    traits
+	hasHiddenRule bool // see limits.Set.Hidden
 }
 
 // unprepared stands for each name that a set of limits lacks.
@@ -59,6 +60,7 @@ func slotOf(name string) uint8 {
 func (l *preparedLimits) prepare(set *limits.Set, name string, counts *checkCounts) {
 	p := &preparedLimit{
 		name: name, counts: counts, ruleOf: set.Resolver(name), colocateWith: set.ColocateWith(name), maxPause: set.MaxPause(name),
+		hasHiddenRule: set.Hidden(name) != nil,
 	}
 	if p.ruleOf != nil {
 		p.base = p.ruleOf("").Limit

@@ -29,7 +29,7 @@ func (t *Terms) Billing() Billing {
 		return Billing{}
 	}
 	quota, _ := bucket.NewQuota(1, period) // cannot fail for one token
-	keep := t.Extras.fields().keepUsage.Value()
+	keep := valueOf(t.Extras.Terms().KeepUsage, parseKeep)
 	return Billing{withBilling(quota, bucket.Billing{Keep: keep}), t.Secret, t.colocateWith()}
 }
 

@@ -384,11 +384,11 @@ func state(n *testNode) map[ID]Entry {
 	return all
 }
 
-// BenchmarkManyOverrides measures how long it takes to read 10 000 overrides, and to add one to them.
+// BenchmarkManyOverrides measures how long it takes to read 100,000 overrides, and to add one to them.
 func BenchmarkManyOverrides(b *testing.B) {
 	var file strings.Builder
 	file.WriteString("limits:\n  - name: api\n    rate: 1/s\n    overrides:\n")
-	for i := range 10_000 {
+	for i := range 100_000 {
 		fmt.Fprintf(&file, "      - key: user:%d\n        rate: %d/m\n", i, i+1)
 	}
 	b.Run("read", func(b *testing.B) {
