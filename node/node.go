@@ -124,7 +124,7 @@ type Node struct {
 	batches       sync.Pool
 
 	lateOwnerAlarms *alarms.Clock[waitingGroup] // timers that query a partition's replica when its owner is slow to respond
-	thresholds      thresholdObserver           // nil if Config.Observer does not report quota thresholds
+	thresholds      ThresholdObserver           // nil if Config.Observer does not report quota thresholds
 	queuedNotices   noticeQueue
 
 	stop      chan struct{}
@@ -165,7 +165,7 @@ func New(c Config) *Node {
 		n.config.Witness, _ = c.Holders.(Witness)
 	}
 	n.replicas, _ = c.Holders.(replicaFinder)
-	n.thresholds, _ = c.Observer.(thresholdObserver)
+	n.thresholds, _ = c.Observer.(ThresholdObserver)
 	n.lateOwnerAlarms = alarms.New(n.startReplicaQuery)
 	n.SetProtocol(math.MaxInt)
 	n.SetLimits(c.Limits)

@@ -28,8 +28,8 @@ import (
 // The take cannot change the mark itself, because its response may be lost, and a multi-limit check may roll it back.
 // If a notice is dropped, the key's next check finds the same mismatch again.
 
-// A thresholdObserver is an [Observer] that also receives the quota thresholds that keys reach.
-type thresholdObserver interface {
+// A ThresholdObserver is an [Observer] that also receives the quota thresholds that keys reach.
+type ThresholdObserver interface {
 	// Reached is called once for each threshold that a key reaches, and again only after its usage has fallen below it.
 	Reached(limit, key, plan string, percent int, quota int64, usage bucket.Usage)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/node/replication"
 	"github.com/tokenring/tokenring/node/report"
+	"github.com/tokenring/tokenring/transport/internal/optional"
 )
 
 // A MemberList is the response to GET /v1/members.
@@ -44,23 +45,16 @@ const stateSuspect = "suspect"
 // firstRelease is the only release that cannot report its version.
 const firstRelease = "v0.1.0"
 
-// Config.Reports may also implement these optional interfaces. Their methods are not in the interface Reports, since
-// adding one to a released interface would break its implementations.
-type (
-	linkReporter interface{ BrokenLinks() []report.BrokenLink }
-	slowReporter interface{ SlowMembers() []string }
-)
-
 // members serves GET /v1/members.
 func (o *reportCollector) members(w http.ResponseWriter, r *http.Request) {
 	var list MemberList
 	versions := map[string]string{}
-	if node, ok := o.config.Reports.(linkReporter); ok {
+	if node, ok := o.config.Reports.(optional.LinkReporter); ok {
 		list.BrokenLinks = node.BrokenLinks()
 	}
 	switch links := r.URL.Query().Get("links"); links {
 	case "":
-		if node, ok := o.config.Reports.(slowReporter); ok {
+		if node, ok := o.config.Reports.(optional.SlowReporter); ok {
 			own := nodeReport{node: o.config.Cluster.View().Self().ID, Report: report.Report{SlowMembers: node.SlowMembers()}}
 			list.SlowMembers = slowMembers([]nodeReport{own})
 		}
@@ -136,13 +130,6 @@ type RingView struct {
 	Warning       string            `json:"warning,omitempty"`         // a problem of the node, as reported by GET /readyz
 }
 
-// Config.Reports may also implement these optional interfaces. Their methods are not in the interface Reports, since
-// adding one to a released interface would break its implementations.
-type (
-	minNodesReporter interface{ BelowMinNodes() bool }
-	warningReporter  interface{ Warning() string }
-)
-
 // A Partition is one shard of the key space, as seen by the responding node.
 type Partition struct {
 	Partition int    `json:"partition"`
@@ -176,10 +163,10 @@ func showRing(c Config) RingView {
 			r.Zones[m.ID] = m.Zone
 		}
 	}
-	if node, ok := c.Reports.(minNodesReporter); ok {
+	if node, ok := c.Reports.(optional.MinNodesReporter); ok {
 		r.BelowMinNodes = node.BelowMinNodes()
 	}
-	if node, ok := c.Reports.(warningReporter); ok {
+	if node, ok := c.Reports.(optional.WarningReporter); ok {
 		r.Warning = node.Warning()
 	}
 	for i, p := range c.Ring.Places() {

@@ -12,6 +12,7 @@ import (
 	"github.com/tokenring/tokenring/input"
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/transport/internal/checkup"
+	"github.com/tokenring/tokenring/transport/internal/optional"
 	"github.com/tokenring/tokenring/transport/internal/survey"
 )
 
@@ -196,14 +197,8 @@ func readIgnored(r *http.Request) (ignored []string, err error) {
 // verifies. The admin page omits them, because a cluster may deviate on purpose, and only the command can ignore a
 // finding.
 
-// A setupSurveyor fetches the configuration of all nodes. Config.Reports may implement it. The method is not in
-// Reports, since adding one to a released interface would break its implementations.
-type setupSurveyor interface {
-	Setups(context.Context) survey.Result[checkup.Setup]
-}
-
 func (o *reportCollector) fetchSetups(ctx context.Context) checkup.Setups {
-	if cluster, ok := o.config.Reports.(setupSurveyor); ok {
+	if cluster, ok := o.config.Reports.(optional.SetupSurveyor); ok {
 		return cluster.Setups(ctx).Replies
 	}
 	return nil

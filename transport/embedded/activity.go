@@ -24,6 +24,8 @@ type activity struct {
 	setups *survey.Topic[struct{}, checkup.Setup] // collects the members' settings for the health checks of `tokenring doctor`
 }
 
+var _ node.ThresholdObserver = (*activity)(nil)
+
 func (n *Node) newActivity(incarnation uint64) *activity {
 	c := &n.config
 	cluster := survey.New(c.ID, incarnation, n.pool)

@@ -13,10 +13,11 @@ type Envoy interface {
 	JSON(ctx context.Context, from identity.Evidence, body []byte) (status int, mediaType string, answer []byte)
 }
 
-// trustsEnvoy reports whether Envoy's service trusts the sender. Trusts is optional, since the public interface Envoy
-// cannot gain methods.
+// An envoyTruster is an Envoy with its own list of trusted callers. The method is optional, since Envoy is a released interface.
+type envoyTruster interface{ Trusts(identity.Evidence) bool }
+
 func (s *Server) trustsEnvoy(x *exchange) bool {
-	if service, ok := s.envoy.(interface{ Trusts(identity.Evidence) bool }); ok {
+	if service, ok := s.envoy.(envoyTruster); ok {
 		return service.Trusts(s.evidenceWithToken(x))
 	}
 	return s.trustsCaller(x)

@@ -8,6 +8,9 @@ type Listener func(receiver uint64, age time.Duration)
 
 func (l Listener) onDelivery(receiver uint64, age time.Duration) { l(receiver, age) }
 
+// WithListener is implemented by the types that embed a Listener.
+type WithListener interface{ onDelivery(uint64, time.Duration) }
+
 // A Delivery sums up the debts that one node has applied or stashed.
 type Delivery struct{ age time.Duration }
 
@@ -20,7 +23,7 @@ func (v *Delivery) Add(d *Debt) {
 
 // Report calls the Listener that holders embeds, if any. Call it before Book.Done, so that the debts are on record at all times.
 func (v *Delivery) Report(holders any, receiver uint64) {
-	l, listens := holders.(interface{ onDelivery(uint64, time.Duration) })
+	l, listens := holders.(WithListener)
 	if listens && v.age > 0 {
 		l.onDelivery(receiver, v.age)
 	}
