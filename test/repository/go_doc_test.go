@@ -11,13 +11,15 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/tokenring/tokenring/test/support/repo"
 )
 
 // Every package that another module can import says whether it is meant for users. Those that are have an example that runs, and
 // the others say where to start instead.
 func TestPackageCommentsGuideUsers(t *testing.T) {
 	supported := []string{"node/limits", "transport/client", "transport/embedded"}
-	packages := importablePackages(t)
+	packages := importablePackages(t, repo.Path())
 	for _, dir := range supported {
 		if packages[dir] == nil {
 			t.Errorf("package %s was not found", dir)
@@ -41,11 +43,11 @@ func TestPackageCommentsGuideUsers(t *testing.T) {
 }
 
 // importablePackages returns the documentation of the public packages by their directory.
-func importablePackages(t *testing.T) map[string]*doc.Package {
+func importablePackages(t *testing.T, root string) map[string]*doc.Package {
 	private := []string{".git", "bin", "cmd", "docs", "internal", "node_modules", "test", "testdata"}
 	set := token.NewFileSet()
 	files := map[string][]*ast.File{}
-	err := fs.WalkDir(os.DirFS("../.."), ".", func(path string, entry fs.DirEntry, err error) error {
+	err := fs.WalkDir(os.DirFS(root), ".", func(path string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
 			return err
@@ -54,7 +56,7 @@ func importablePackages(t *testing.T) map[string]*doc.Package {
 		case !strings.HasSuffix(path, ".go"):
 			return nil
 		}
-		file, err := parser.ParseFile(set, "../../"+path, nil, parser.ParseComments)
+		file, err := parser.ParseFile(set, filepath.Join(root, path), nil, parser.ParseComments)
 		files[filepath.Dir(path)] = append(files[filepath.Dir(path)], file)
 		return err
 	})
