@@ -14,19 +14,20 @@ import (
 // maxTombstoneLife is the longest time for which a rate remembers a refund or reset, even if it never refills.
 const maxTombstoneLife = 31 * 24 * time.Hour
 
-func (b *Cell) hasLedger() bool { return b.more != nil && b.more.ledger != "" }
+func (b *Cell) hasLedger() bool { return b.ext != nil && b.ext.ledger != "" }
 
+// ledgerHead returns the number of usage counters in the ledger, the time of the last reset, and when its tombstones expire.
 func (b *Cell) ledgerHead() (shares, reset, keep int64) {
 	if !b.hasLedger() {
 		return 0, 0, 0
 	}
-	return b.more.ledger.Head()
+	return b.ext.ledger.Head()
 }
 
 // clearLedger begins a new ledger, as for a new period.
 func (b *Cell) clearLedger() {
-	if b.more != nil {
-		b.more.ledger, b.more.written = "", 0
+	if b.ext != nil {
+		b.ext.ledger, b.ext.written = "", 0
 		b.setLists(b.held(), nil)
 	}
 }
@@ -35,7 +36,7 @@ func (b *Cell) clearLedger() {
 // leaves out the leases.
 func (b *Cell) ledger(now calendar.Moment) (g ledger.Ledger) {
 	if b.hasLedger() {
-		g, _ = b.more.ledger.Decode() // setLedger has written it
+		g, _ = b.ext.ledger.Decode() // setLedger has written it
 	}
 	return b.kind().completeLedger(*b, g, now)
 }
@@ -51,9 +52,9 @@ func (b *Cell) setLedger(g ledger.Ledger) {
 		if r.n > 0 {
 			g.Include(r.Writer) // see sharesRefill
 		}
-		b.annex().ledger = g.Encode()
-	} else if b.more != nil {
-		b.more.ledger = ""
+		b.ensureExt().ledger = g.Encode()
+	} else if b.ext != nil {
+		b.ext.ledger = ""
 	}
 }
 
@@ -122,7 +123,7 @@ func (b *Cell) HasTombstone(now calendar.Moment) bool {
 	return now.Clock.Steady() < keep
 }
 
-// SetWriter attributes to w the usage that the ledger does not list.
+// SetWriter makes w the bucket's writer. Any usage that the ledger does not list yet then counts as w's.
 func (b *Cell) SetWriter(w ledger.Writer) {
 	r := b.Rule.Value()
 	r.Writer = w
@@ -132,13 +133,13 @@ func (b *Cell) SetWriter(w ledger.Writer) {
 // exportLedger returns the ledger of the bucket with its leases.
 func (b *Cell) exportLedger() ledger.Text {
 	held := b.held()
-	if b.more == nil || b.Rule.Value().Writer == 0 {
+	if b.ext == nil || b.Rule.Value().Writer == 0 {
 		return ""
 	}
 	if len(held) == 0 && b.released() == nil {
-		return b.more.ledger
+		return b.ext.ledger
 	}
-	g, _ := b.more.ledger.Decode() // setLedger has written it
+	g, _ := b.ext.ledger.Decode() // setLedger has written it
 	g.Held, g.Released = held, b.released()
 	return g.Encode()
 }

@@ -14,9 +14,10 @@ import (
 // double the memory and the replication of every take. Instead, an ended period stays in the level until an operation
 // closes it, and until then the bucket is exported and read as if it had been closed.
 //
-// A billing day can differ in each take. A period with usage keeps the day that it began with. The next period ends on the
-// new day, but not before a month has passed since the previous one ended, or each change would bring an early refill. Its quota
-// grows in proportion. The bucket keeps counting by the monthly quota, and only decisions add the rest.
+// A billing day can differ in each take. A period with usage keeps the day that it began with. The next period ends on the new
+// day, but not before a month has passed since the previous one ended, or each change would bring an early refill. Its quota
+// grows in proportion. The stored level stays relative to the monthly quota, and the prorated tokens are added for each
+// decision.
 
 // Billing has the options of a quota whose usage is invoiced. It is not part of [Limit.Kind], so older releases read
 // such a bucket as a plain quota.
@@ -59,7 +60,7 @@ func (l Limit) WithBilling(b Billing) (Limit, error) {
 // billed reports whether buckets of the limit keep their previous period.
 func (l Limit) billed() bool { return l.Billing() != Billing{} }
 
-// Preserves reports whether a bucket of the quota billed loses no usage by adopting l.
+// Preserves reports whether a bucket keeps all its billed usage when its limit changes from billed to l.
 func (l Limit) Preserves(billed Limit) bool {
 	return l.params == billed.params || l.IsQuota() && l.sameParams(billed) && l.Billing().Keep >= billed.Billing().Keep
 }
@@ -107,7 +108,8 @@ type PeriodUsage struct {
 // it.
 func (p PeriodUsage) endedByWrongClock(t int64) bool { return p.End-t > int64(maxClockSkew) }
 
-func readPast(h History) (p PeriodUsage, rest ledger.Text, ok bool) {
+// decodePeriod decodes the History of a quota into the closed period and that period's encoded ledger.
+func decodePeriod(h History) (p PeriodUsage, rest ledger.Text, ok bool) {
 	if h == "" {
 		return PeriodUsage{}, "", false
 	}
@@ -116,11 +118,13 @@ func readPast(h History) (p PeriodUsage, rest ledger.Text, ok bool) {
 	return p, r.Rest, !r.Bad
 }
 
-func (b *Cell) past() PeriodUsage {
-	p, _, _ := readPast(b.history())
+// closedPeriod returns the period that is stored in the bucket's history, or the zero value.
+func (b *Cell) closedPeriod() PeriodUsage {
+	p, _, _ := decodePeriod(b.history())
 	return p
 }
 
+// historyOf encodes a closed period and its ledger.
 func historyOf(s calendar.Span, g ledger.Ledger) History {
 	g.Bound()
 	return History(ledger.AppendNumbers(nil, s.Begin, s.End, max(g.Sum(), 0))) + History(g.Encode())
@@ -132,11 +136,11 @@ func (b *Cell) span() calendar.Span {
 	if p.Day() == 0 {
 		return p.At(b.Level.at - 1)
 	}
-	return p.Joined(b.past().Span, p.Around(b.Level.at-1))
+	return p.Joined(b.closedPeriod().Span, p.Around(b.Level.at-1))
 }
 
-// prorated returns the tokens that a period has beyond the quota, if a new billing day has made it longer than any month. A
-// grant, which is part of the quota, does not grow.
+// prorated returns the extra tokens of a period that a change of the billing day has made longer than any month. Grant is the
+// part of the quota that was granted to the key as a bonus, and is not prorated.
 func (l Limit) prorated(s calendar.Span, grant int64) int64 {
 	const day, year = int64(24 * time.Hour), 365
 	days := (s.End - s.Begin + day/2) / day
@@ -150,7 +154,7 @@ func (l Limit) prorated(s calendar.Span, grant int64) int64 {
 // QuotaIn returns the tokens that a quota has in a period. Grant is the part of its burst that a grant has added.
 func (l Limit) QuotaIn(s calendar.Span, grant int64) int64 { return l.burst + l.prorated(s, grant) }
 
-// inPeriod returns the limit and the level by which a quota decides in the period of its level, and that period.
+// inPeriod returns the limit and the level of a quota, both raised by any prorated tokens, and the level's period.
 func (b *Cell) inPeriod(req *Request) (l Limit, v Level, s calendar.Span) {
 	l = b.Rule.Value().Limit
 	v = b.Level
@@ -178,7 +182,7 @@ func (b *Cell) closedHistory(now calendar.Moment) History {
 		return b.history()
 	}
 	s := b.levelUsage().Span
-	if b.past().End != s.End {
+	if b.closedPeriod().End != s.End {
 		return historyOf(s, b.ledger(now))
 	}
 	return joinPeriods(b.history(), historyOf(s, b.ledger(now)))
@@ -204,23 +208,23 @@ func (b *Cell) rollOverBilled(now calendar.Moment) {
 		b.closePeriod(b.closedHistory(now))
 	}
 	if b.Deficit() <= 0 || b.beganByWrongClock(t) {
-		s := p.Following(b.past().Span, t)
+		s := p.Following(b.closedPeriod().Span, t)
 		b.Level.at = s.End
 		now.Clock.Observe(min(s.Begin, t))
 	}
 }
 
-// settleEnded applies a charge or refund that is delivered late to the ended period in which it was made. It returns
+// applyToEndedPeriod applies a charge or refund that is delivered late to the ended period in which it was made. It returns
 // false if it was made in the current period, or if the quota keeps no usage.
-func (b *Cell) settleEnded(req *Request, now calendar.Moment) bool {
+func (b *Cell) applyToEndedPeriod(req *Request, now calendar.Moment) bool {
 	l := b.Rule.Value().Limit
-	made := req.owedSince(now)
+	made := req.issuedAt(now)
 	begin := b.span().Begin
 	changesUsage := req.Op == OpCharge || req.Op == OpRefund
 	if !l.KeepsUsage() || made >= begin || !changesUsage {
 		return false
 	}
-	p, text, _ := readPast(b.history())
+	p, text, _ := decodePeriod(b.history())
 	if made >= p.End {
 		p.Span, text = l.period().At(begin-1), ""
 	}
@@ -235,15 +239,15 @@ func (b *Cell) settleEnded(req *Request, now calendar.Moment) bool {
 	return true
 }
 
-// lastPeriod returns the last period with usage that has ended by a time.
+// lastPeriod returns the latest period that has usage and has ended by the time t.
 func (b *Cell) lastPeriod(t int64) PeriodUsage {
 	if b.Level.at <= t && (b.Deficit() > 0 || b.hasLedger()) {
 		return b.levelUsage()
 	}
-	return b.past()
+	return b.closedPeriod()
 }
 
-// previous returns the period before the current one at a time, unless it was not used or has ended longer ago than keep.
+// previous returns the period before the one that contains t. Ok is false if it was unused, or ended at least keep ago.
 func (b *Cell) previous(t int64, keep time.Duration) (_ PeriodUsage, ok bool) {
 	last, p := b.lastPeriod(t), b.Rule.Value().period()
 	if last.Used <= 0 || t-last.End >= int64(keep) {
@@ -269,11 +273,11 @@ func (b *Cell) Usage(previous bool, keep time.Duration, now calendar.Moment) (_ 
 	}
 	// An edit of the time zone can also leave a key in a period that is this far ahead. That period is valid, and is
 	// recognized by directly following the previous one.
-	isMisdated := b.beganByWrongClock(t) && l.period().Following(b.past().Span, t).End < b.Level.at
+	isMisdated := b.beganByWrongClock(t) && l.period().Following(b.closedPeriod().Span, t).End < b.Level.at
 	if b.Level.at > t && b.Deficit() > 0 && !isMisdated {
 		return b.levelUsage(), true
 	}
-	if p := b.past(); p.Used > 0 && p.Has(t) && p.endedByWrongClock(t) {
+	if p := b.closedPeriod(); p.Used > 0 && p.Has(t) && p.endedByWrongClock(t) {
 		return p, true
 	}
 	return PeriodUsage{}, false
@@ -287,7 +291,7 @@ func (b *Cell) UsedPeriods(yield func(calendar.Span) bool) {
 	if b.Deficit() > 0 && !yield(b.levelUsage().Span) {
 		return
 	}
-	if p := b.past(); p.Used > 0 {
+	if p := b.closedPeriod(); p.Used > 0 {
 		yield(p.Span)
 	}
 }
@@ -320,10 +324,10 @@ func (b *Cell) endInZoneOf(l Limit, now calendar.Moment) (end int64, ok bool) {
 		return 0, false
 	}
 	s, ok := l.period().Counterpart(b.levelUsage().Span)
-	if !ok || s.End <= b.past().End {
+	if !ok || s.End <= b.closedPeriod().End {
 		return s.End, false
 	}
-	current := l.period().Following(b.past().Span, now.Clock.In(l.period()))
+	current := l.period().Following(b.closedPeriod().Span, now.Clock.In(l.period()))
 	return s.End, s.End <= current.End
 }
 
@@ -337,6 +341,7 @@ func (b *Cell) moveToZoneOf(l Limit, now calendar.Moment) {
 	}
 }
 
+// inherit carries the previous period over an edit of a quota, and closes the current one if it has ended.
 func (*quotaKind) inherit(b Cell, c conversion, req Request, now calendar.Moment) conversion {
 	from := b.Rule.Value().Limit
 	end, rezoned := b.endInZoneOf(c.limit, now)
@@ -351,7 +356,8 @@ func (*quotaKind) inherit(b Cell, c conversion, req Request, now calendar.Moment
 	case rezoned:
 		c.after, c.fresh = Level{c.limit.unitsAt(b.Deficit()), end}, false
 	case c.fresh: // the period into which an edit has carried the usage is over
-		// No report shows a period between that of the edit and the previous one, and Redis cannot date it.
+		// Keep that period only if it contains the edit or is the previous one. Reports show no period in between, and the
+		// Redis store could not determine its dates.
 		s := c.limit.period().At(max(req.Since, b.written()))
 		if c.limit.billed() && (s.Has(req.Since) || s.End >= c.limit.currentPeriod(now).Begin) {
 			c.history = historyOf(s, b.ledger(now))
@@ -361,13 +367,15 @@ func (*quotaKind) inherit(b Cell, c conversion, req Request, now calendar.Moment
 		// A used calendar month must keep its start, by which reports identify it. With a billing day, it would be
 		// joined to the period in the history. No report shows that period any more, so it is dropped.
 		getsBillingDay := from.period().Day() == 0 && c.limit.period().Day() != 0
-		if getsBillingDay && c.limit.period().Joined(b.past().Span, b.span()) != b.span() {
+		if getsBillingDay && c.limit.period().Joined(b.closedPeriod().Span, b.span()) != b.span() {
 			c.history = ""
 		}
 	}
 	return c
 }
 
+// retains keeps a billed bucket while reports can read its previous period, or while that period serves as a tombstone or
+// determines when the next one ends.
 func (*quotaKind) retains(b Cell, now calendar.Moment) (needed bool, reported int64) {
 	l := b.Rule.Value().Limit
 	if !l.billed() {
@@ -399,7 +407,7 @@ func (k *quotaKind) exportHistory(b Cell, deficit int64, now calendar.Moment) Hi
 }
 
 func (*quotaKind) validHistory(h History) bool {
-	p, rest, ok := readPast(h)
+	p, rest, ok := decodePeriod(h)
 	return ok && 0 <= p.Begin && p.Begin < p.End && p.End < math.MaxInt64 && rest.Valid()
 }
 
@@ -417,17 +425,17 @@ func (b *Cell) PreferBilled(other *Cell, current func(*Cell) Limit, now calendar
 	switch inForce := current(newer); {
 	case !inForce.KeepsUsage() || n.Preserves(inForce):
 	case o.KeepsUsage() && inForce.Preserves(o.Limit):
-		newer.yield(older, now)
+		newer.adoptBilledQuota(older, now)
 		return
 	}
-	if n.KeepsUsage() && o.IsQuota() && !n.sameUnit(o.Limit) {
+	if n.KeepsUsage() && o.IsQuota() && !n.samePeriodLength(o.Limit) {
 		older.setHistory("") // it may end later, and would replace the previous period
 	}
 }
 
-// unlessForeign returns h, or none if only other has a period of the billed quota l. A bucket keeps its history when it
-// adopts l, and a period of another quota must not replace the billed one.
-func (l Limit) unlessForeign(h, other History) History {
+// dropIfOtherQuota returns h, or "" if its period does not have the length of the billed quota l while that of other does. Such
+// a history is left over from an earlier limit, and must not replace the billed period in a merge.
+func (l Limit) dropIfOtherQuota(h, other History) History {
 	if l.KeepsUsage() && !l.hasPeriodOf(h) && l.hasPeriodOf(other) {
 		return ""
 	}
@@ -436,7 +444,7 @@ func (l Limit) unlessForeign(h, other History) History {
 
 // hasPeriodOf reports whether the period of a history is about as long as those of the quota.
 func (l Limit) hasPeriodOf(h History) bool {
-	past, _, _ := readPast(h)
+	past, _, _ := decodePeriod(h)
 	length, usual := past.End-past.Begin, int64(l.period().OnDay(0).Length())
 	slack := usual / 6 // for February and daylight saving time
 	longest := usual + slack
@@ -446,15 +454,16 @@ func (l Limit) hasPeriodOf(h History) bool {
 	return usual-slack <= length && length <= longest
 }
 
-// sameUnit reports whether two quotas have periods of the same length, in any time zone.
-func (l Limit) sameUnit(other Limit) bool {
+// samePeriodLength reports whether two quotas have periods of the same length, in any time zone.
+func (l Limit) samePeriodLength(other Limit) bool {
 	return l.period().OnDay(0).Length() == other.period().OnDay(0).Length()
 }
 
-// yield gives the bucket the billed quota of another version. It keeps its usage only if that was counted in the same periods.
-func (b *Cell) yield(to *Cell, now calendar.Moment) {
+// adoptBilledQuota switches b to the limit of to, another version of the same bucket. It discards b's usage unless both limits
+// are quotas with the same period length.
+func (b *Cell) adoptBilledQuota(to *Cell, now calendar.Moment) {
 	r, billed := b.Rule.Value(), to.Rule.Value()
-	if r.IsQuota() && r.sameUnit(billed.Limit) {
+	if r.IsQuota() && r.samePeriodLength(billed.Limit) {
 		b.adopt(&Request{Limit: billed.Limit, Version: r.Version}, now)
 		return
 	}

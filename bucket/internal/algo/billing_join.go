@@ -19,8 +19,8 @@ func (*quotaKind) joinHistory(a, b History, _ calendar.Moment) History { return 
 // joinPeriods merges two histories. If they describe the same period, possibly with different billing days, it adds up
 // their usage. Of two successive periods it keeps the later one.
 func joinPeriods(a, b History) History {
-	earlier, earlierLedger, _ := readPast(a)
-	later, laterLedger, _ := readPast(b)
+	earlier, earlierLedger, _ := decodePeriod(a)
+	later, laterLedger, _ := decodePeriod(b)
 	swapped := later.End < earlier.End || (later.End == earlier.End && later.Begin > earlier.Begin)
 	if swapped {
 		a, b = b, a
@@ -40,8 +40,9 @@ func joinPeriods(a, b History) History {
 	return historyOf(earlier.Span, g)
 }
 
-// agreeOnPeriod gives two refilled versions of a bucket with different billing days the same period: the earlier one
-// that has usage. An older version can contradict any other choice, since it closes the earlier period by itself.
+// agreeOnPeriod prepares the merge of two refilled versions of a bucket whose time zones or billing days differ. Both get the
+// used period that ends first. A later end would not be stable: a stale version would still close the earlier period, and bring
+// that into a later merge.
 func (b *Cell) agreeOnPeriod(other *Cell, now calendar.Moment) {
 	if b.hasNewerLimit(other) {
 		other.moveToZoneOf(b.Rule.Value().Limit, now)
@@ -52,9 +53,9 @@ func (b *Cell) agreeOnPeriod(other *Cell, now calendar.Moment) {
 	if l.Billing().AnchorDay+o.Billing().AnchorDay == 0 || !l.sameParams(o) {
 		return
 	}
-	ended, _, _ := readPast(joinPeriods(b.history(), other.history()))
-	b.cutAt(ended.Span, now)
-	other.cutAt(ended.Span, now)
+	ended, _, _ := decodePeriod(joinPeriods(b.history(), other.history()))
+	b.splitAt(ended.Span, now)
+	other.splitAt(ended.Span, now)
 	if b.Level.at == other.Level.at {
 		return
 	}
@@ -67,13 +68,13 @@ func (b *Cell) agreeOnPeriod(other *Cell, now calendar.Moment) {
 	to.Rule, to.Level.at = unique.Make(r), from.Level.at
 }
 
-// cutAt makes ended, the previous period of the merged bucket, the previous period of this refilled version too. If one
-// of its own periods overlaps ended, its usage is split at the end of ended.
-func (b *Cell) cutAt(ended calendar.Span, now calendar.Moment) {
+// splitAt aligns one refilled version of a bucket with ended, the previous period of the merged bucket. If one of its periods
+// overlaps ended, the usage up to ended.End goes to the history, and the rest to the current period.
+func (b *Cell) splitAt(ended calendar.Span, now calendar.Moment) {
 	if !b.Rule.Value().billed() {
 		return
 	}
-	past, text, _ := readPast(b.history())
+	past, text, _ := decodePeriod(b.history())
 	var earlier, later ledger.Ledger
 	written := b.written()
 	switch {
@@ -83,7 +84,7 @@ func (b *Cell) cutAt(ended calendar.Span, now calendar.Moment) {
 		b.closePeriod(joinPeriods(b.history(), historyOf(ended, earlier)))
 	case ended.Overlaps(past.Span):
 		earlier, _ = text.Decode()                   // historyOf has written it
-		later = earlier.Extract(ended.End, past.End) // even newer writers have only added late charges
+		later = earlier.Extract(ended.End, past.End) // writers that began after past.End have only added late charges, which stay in the history
 		later.Join(b.ledger(now))
 		b.closePeriod(historyOf(ended, earlier))
 	default:

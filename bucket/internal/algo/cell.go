@@ -24,23 +24,23 @@ type Rule struct {
 type Cell struct {
 	Level Level
 	Rule  unique.Handle[Rule]
-	more  *annex // nil for most rates
+	ext   *extension // nil for most rates
 }
 
-// An annex has the fields of a bucket that do not fit into a Cell. A rate with a short key and no merge records needs
+// An extension has the fields of a bucket that do not fit into a Cell. A rate with a short key and no merge records needs
 // none.
-type annex struct {
+type extension struct {
 	key string // a key that is too long for the store's entry: see LongKey
 	// ledger has the usage counters for merges, without leases. It is rewritten only when necessary: any usage in the
 	// level that it does not list belongs to Rule.Writer. So an ordinary take changes the ledger neither here nor on a
 	// replica.
 	ledger  ledger.Text
 	written int64 // Unix nanoseconds of the last take of a quota, or the writer's latest lease timestamp
-	rare    *rare
+	rare    *rareFields
 }
 
-// rare has the fields that few buckets need, so that an annex stays small.
-type rare struct {
+// rareFields has the fields that few buckets need, so that an extension stays small.
+type rareFields struct {
 	history History
 	lock    *lockState // immutable, so that clones can share it
 	lists   *leaseLists
@@ -57,7 +57,7 @@ func NewCell(r unique.Handle[Rule], longKey string) Cell {
 	if longKey == "" {
 		return Cell{Rule: r}
 	}
-	return Cell{Rule: r, more: &annex{key: longKey}}
+	return Cell{Rule: r, ext: &extension{key: longKey}}
 }
 
 // Fill makes a new bucket full.
@@ -66,10 +66,10 @@ func (b *Cell) Fill(now calendar.Moment) { b.Level = full(b.Rule.Value().Limit, 
 // LongKey returns the key that was passed to NewCell because it is too long for the store's entry. It never changes, so
 // it may be read from a copy of the cell at any time.
 func (b *Cell) LongKey() string {
-	if b.more == nil {
+	if b.ext == nil {
 		return ""
 	}
-	return b.more.key
+	return b.ext.key
 }
 
 func (b *Cell) kind() *kindInfo { return b.Rule.Value().kind() }
@@ -82,48 +82,48 @@ func (b *Cell) Deficit() int64 { return b.Rule.Value().capacity() - b.Level.unit
 func (b *Cell) HasPlenty() bool { return !b.kind().hasLeases && b.Level.units >= b.Deficit() }
 
 func (b *Cell) written() int64 {
-	if b.more == nil {
+	if b.ext == nil {
 		return 0
 	}
-	return b.more.written
+	return b.ext.written
 }
 
-func (b *Cell) annex() *annex {
-	if b.more == nil {
-		b.more = new(annex)
+func (b *Cell) ensureExt() *extension {
+	if b.ext == nil {
+		b.ext = new(extension)
 	}
-	return b.more
+	return b.ext
 }
 
-func (b *Cell) rare() rare {
-	if b.more == nil || b.more.rare == nil {
-		return rare{}
+func (b *Cell) rare() rareFields {
+	if b.ext == nil || b.ext.rare == nil {
+		return rareFields{}
 	}
-	return *b.more.rare
+	return *b.ext.rare
 }
 
-func (b *Cell) setRare(r rare) {
+func (b *Cell) setRare(r rareFields) {
 	switch {
-	case r == rare{}:
-		if b.more != nil {
-			b.more.rare = nil
+	case r == rareFields{}:
+		if b.ext != nil {
+			b.ext.rare = nil
 		}
-	case b.annex().rare == nil:
-		b.more.rare = new(r)
+	case b.ensureExt().rare == nil:
+		b.ext.rare = new(r)
 	default:
-		*b.more.rare = r
+		*b.ext.rare = r
 	}
 }
 
 // Clone returns a copy of the bucket that shares no mutable memory with it.
 func (b Cell) Clone() Cell {
-	if b.more != nil {
+	if b.ext != nil {
 		r := b.rare()
 		if r.lists != nil {
 			r.lists = &leaseLists{slices.Clone(r.lists.held), slices.Clone(r.lists.released)}
 		}
-		b.more = new(*b.more)
-		b.more.rare = nil
+		b.ext = new(*b.ext)
+		b.ext.rare = nil
 		b.setRare(r)
 	}
 	return b
@@ -131,7 +131,7 @@ func (b Cell) Clone() Cell {
 
 // HeapBytes estimates the heap memory that the cell points to, including the allocator's rounding to size classes.
 func (b *Cell) HeapBytes() int64 {
-	a := b.more
+	a := b.ext
 	if a == nil {
 		return 0
 	}
@@ -153,8 +153,8 @@ func textBytes(length int) uintptr { return uintptr(length+length/8+7) &^ 7 }
 // Extras returns how much larger than a plain bucket this one is in a message: its number of leases, and its bytes of
 // key, ledger and history.
 func (b *Cell) Extras() (leases, bytes int) {
-	if b.more == nil {
+	if b.ext == nil {
 		return 0, 0
 	}
-	return len(b.held()) + len(b.released()), len(b.more.key) + len(b.more.ledger) + len(b.history())
+	return len(b.held()) + len(b.released()), len(b.ext.key) + len(b.ext.ledger) + len(b.history())
 }

@@ -57,7 +57,7 @@ func (*concurrentKind) refresh(b *Cell, now calendar.Moment) (newPeriod bool) {
 
 func (*concurrentKind) fullAt(_ Limit, v Level, _ calendar.Moment) int64 { return v.at }
 
-// gauge ranks a bucket with any lease as exhausted.
+// gauge treats a bucket with any active lease as exhausted, which protects it from eviction.
 func (*concurrentKind) gauge(l Limit, now calendar.Moment) Gauge {
 	return Gauge{limit: l, expired: now.Mono, exhaustedBelow: l.capacity()}
 }
@@ -77,7 +77,7 @@ func (*concurrentKind) apply(b *Cell, req Request, now calendar.Moment) (o Respo
 		c.Scope = AllChanged
 	case OpRelease:
 		allowed = at >= 0
-		changed = allowed || b.admitStray(&req, now)
+		changed = allowed || b.admitUnknownRelease(&req, now)
 	default:
 		// A release can overtake an acquire that has timed out, so a released lease is not acquired again.
 		acquires := op == OpAcquire && int64(len(held)) < l.burst && !b.wasReleased(req.Lease)
@@ -109,8 +109,8 @@ func (b *Cell) HasLease(id ledger.LeaseID, now calendar.Moment) (active, release
 	return at >= 0 && b.held()[at].Until > now.Mono, b.wasReleased(id)
 }
 
-// admitStray reports whether the release of an unknown lease gets a tombstone, and counts it against req.Strays if so.
-func (b *Cell) admitStray(req *Request, now calendar.Moment) bool {
+// admitUnknownRelease reports whether the release of an unknown lease gets a tombstone, and counts it against req.Strays if so.
+func (b *Cell) admitUnknownRelease(req *Request, now calendar.Moment) bool {
 	if req.Writer == 0 || b.wasReleased(req.Lease) {
 		return false
 	}
@@ -148,7 +148,7 @@ func decideSlots(l Limit, all ledger.Leases, cost int64, allowed bool, now int64
 	}
 }
 
-// expiresBy is false, since no edit turns leases into the usage of a longer period.
+// expiresBy is false, since no edit of the limit can extend a lease.
 func (*concurrentKind) expiresBy(Limit, Level, int64, calendar.Moment) bool { return false }
 
 func (*concurrentKind) completeLedger(b Cell, g ledger.Ledger, _ calendar.Moment) ledger.Ledger {
@@ -159,7 +159,7 @@ func (*concurrentKind) completeLedger(b Cell, g ledger.Ledger, _ calendar.Moment
 }
 
 func (*concurrentKind) trimLedger(b Cell, g ledger.Ledger) (Cell, ledger.Ledger) {
-	b.annex().written = g.LastWrite(b.Rule.Value().Writer)
+	b.ensureExt().written = g.LastWrite(b.Rule.Value().Writer)
 	return b, g
 }
 

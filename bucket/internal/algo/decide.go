@@ -11,7 +11,7 @@ func (b *Cell) Apply(req *Request, now calendar.Moment) (o Response, c Change) {
 	req.decidesByTime = req.Replace && l.canDecideByTime(req.Limit)
 
 	// Bring the bucket up to date, under its own limit or that of the request. A peek avoids that where it would have a
-	// lasting effect (I10).
+	// lasting effect (invariant I10).
 	var newPeriod bool
 	if b.keepsLimit(req, l, now) {
 		if !req.Op.Fits(l) { // the bucket has a newer limit, of another kind

@@ -12,7 +12,7 @@ import (
 
 // A Fork is a bucket as it was when its history forked. The zero value is a full bucket.
 type Fork struct {
-	cell Cell // without an annex
+	cell Cell // without an extension
 	held ledger.Leases
 }
 
@@ -32,10 +32,10 @@ func NewFork(r Rule, st *State, now calendar.Moment) Fork {
 // IsZero reports whether f is the zero value.
 func (f Fork) IsZero() bool { return f.cell == Cell{} }
 
-// HasLeases reports whether the bucket had any.
+// HasLeases reports whether the bucket had leases at the fork.
 func (f Fork) HasLeases() bool { return f.held != nil }
 
-// Leases returns those that have not expired.
+// Leases returns the fork's unexpired leases.
 func (f Fork) Leases(now calendar.Moment) ledger.LeaseText { return f.held.Encode(now.Mono) }
 
 // Full reports whether all usage has expired.
@@ -43,32 +43,32 @@ func (f Fork) Full(now calendar.Moment) bool {
 	return f.cell.kind().fullAt(f.cell.Rule.Value().Limit, f.cell.Level, now) <= now.Mono
 }
 
-// Export returns the fork as it would be by now.
+// Export returns the rule and the state of the fork, refilled up to now.
 func (f Fork) Export(now calendar.Moment) (r Rule, st State) {
 	r, st.End = f.cell.Rule.Value(), f.cell.periodEnd()
 	st.Deficit, st.Leases = r.kind().export(r.Limit, f.cell.Level, f.held, now)
 	return r, st
 }
 
-// Deficit returns what the bucket would lack by now, in units of a limit.
+// Deficit returns the fork's deficit after refilling up to now, in units of the limit of.
 func (f Fork) Deficit(of Limit, now calendar.Moment) int64 {
 	if f.IsZero() {
 		return 0
 	}
 	from := f.cell.Rule.Value().Limit
-	return of.debt(f.cell.Level.deficit(from, now), from)
+	return of.convertDebt(f.cell.Level.deficit(from, now), from)
 }
 
-// A Branch is the other history of a bucket.
+// A Branch is a diverged version of a bucket, to be merged into the local one.
 type Branch struct {
 	Rule   Rule
 	State  State
 	Common int64            // deficit at its fork
 	Forked ledger.LeaseText // leases at its fork
-	Age    int              // below 0 if it has forked first, above 0 if last
+	Age    int              // negative if it forked before the local version, positive if after
 }
 
-// MergeBranch adds another history to the bucket, and updates the bucket's own fork.
+// MergeBranch adds the usage of a diverged version to the bucket, and updates own, the bucket's fork.
 func (b *Cell) MergeBranch(other *Branch, own *Fork, now calendar.Moment) Change {
 	b.kind().refresh(b, now)
 	if other.Rule.Version > b.Rule.Value().Version {
@@ -81,8 +81,8 @@ func (b *Cell) MergeBranch(other *Branch, own *Fork, now calendar.Moment) Change
 	}
 	l, from := b.Rule.Value().Limit, other.Rule.Limit
 	ours := b.Deficit()
-	theirs := l.debt(other.State.Deficit, from)
-	common := l.debt(other.Common, from)
+	theirs := l.convertDebt(other.State.Deficit, from)
+	common := l.convertDebt(other.Common, from)
 	if other.State.level(from, now).deficit(from, now) == 0 {
 		theirs, common = 0, 0 // such as a quota whose period is over
 	}
@@ -125,8 +125,8 @@ func (f *Fork) joinLeases(of *Cell, theirs ledger.Leases, age int) ledger.Leases
 	return common
 }
 
-// debt is convert for a deficit that may exceed the capacity. It is 0 if the limits count different units.
-func (l Limit) debt(deficit int64, from Limit) int64 {
+// convertDebt is convert for a deficit that may exceed the capacity. It is 0 if the limits count different units.
+func (l Limit) convertDebt(deficit int64, from Limit) int64 {
 	if !l.sameUnits(from) {
 		return 0
 	}
@@ -136,8 +136,8 @@ func (l Limit) debt(deficit int64, from Limit) int64 {
 	return l.convert(deficit, from)
 }
 
-// mergeLeases returns the leases of a bucket after two histories of it have met. A slot that both had when the
-// histories forked counts only if neither has released it since.
+// mergeLeases is a three-way merge of two lists of leases. A lease that is in common, their common ancestor, survives only if
+// neither side has released it.
 func mergeLeases(all, theirs, common ledger.Leases) ledger.Leases {
 	ends := map[ledger.LeaseID]int64{}
 	ours := all.IDs()

@@ -128,7 +128,8 @@ func (b *Cell) convert(req *Request, now calendar.Moment) (c conversion) {
 	return c
 }
 
-// Prolong gives the bucket the limit of a request, if its usage may count for longer under that limit.
+// Prolong switches the bucket to the request's limit if usage expires later under it, as in a longer window. Otherwise an idle
+// bucket would expire by its old limit.
 func (b *Cell) Prolong(req *Request, now calendar.Moment) Change {
 	from := b.Rule.Value().Limit
 	k, ok := req.Limit.kind().kind.(prolongingKind)
@@ -140,7 +141,8 @@ func (b *Cell) Prolong(req *Request, now calendar.Moment) Change {
 	return Change{Scope: AllChanged}
 }
 
-// Under returns a read-only view of the bucket with the periods that it would have after a request.
+// Under returns the bucket for reading. If the request's limit would change its kind or period, the result is a copy that has
+// adopted that limit.
 func (b *Cell) Under(req *Request, now calendar.Moment) Cell {
 	if l := b.Rule.Value().Limit; !req.Limit.sameParams(l) && b.adoptsLimit(req, l, now) {
 		return b.afterEdit(req, now)
@@ -169,7 +171,7 @@ func (req *Request) editedAt(now calendar.Moment, written int64) calendar.Moment
 // preview decides a peek by the request's limit, without changing the bucket. It returns false if the kind declines,
 // because the bucket has to adopt that limit.
 func (b *Cell) preview(req *Request, now calendar.Moment, o *Response) (ok bool) {
-	req.followPause(b.lock(), now)
+	req.recordPause(b.lock(), now)
 	*o, ok = req.Limit.kind().preview(b, *req, now)
 	if ok {
 		b.lock().respond(req.Limit, req, now, &o.Decision)

@@ -35,7 +35,7 @@ func (b *Cell) ExpiresBy(mono int64, now calendar.Moment) bool {
 	return b.kind().expiresBy(b.Rule.Value().Limit, b.Level, mono, now)
 }
 
-// Needed reports whether the bucket is needed even if it is full: for its History or its Lock, or as a tombstone.
+// Needed reports whether the bucket must be kept even if it is full: for its History or its Lock, or as a tombstone.
 func (b *Cell) Needed(now calendar.Moment) bool {
 	needed, _ := b.retains(now)
 	return needed || b.HasTombstone(now) || b.currentLock(now) != Lock{}

@@ -12,7 +12,7 @@ import "github.com/tokenring/tokenring/bucket/internal/calendar"
 // All numbers are signed varints, and all times are Unix nanoseconds.
 type History string
 
-// Valid reports whether the text can have come from a bucket with this limit.
+// Valid reports whether h is a well-formed history for the kind of l.
 func (h History) Valid(l Limit) bool {
 	k, ok := l.kind().kind.(historyKind)
 	return h == "" || ok && k.validHistory(h)

@@ -8,8 +8,8 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
-// Join merges another version of the bucket into b. The caller must not use other afterwards. Exact is false if the
-// usage that both share was unknown, so that one of the amounts counts instead of their sum.
+// Join merges another version of the bucket into b. The caller must not use other afterwards. Exact is false if the ledgers do
+// not show how much usage the versions share, in which case one version's amount counts instead of the sum.
 func (b *Cell) Join(other Cell, now calendar.Moment) (c Change, exact bool) {
 	newPeriod := b.kind().refresh(b, now)
 	oldRule, oldState := b.Rule, b.Export(now)
@@ -35,7 +35,7 @@ func (b *Cell) Join(other Cell, now calendar.Moment) (c Change, exact bool) {
 	exact = ours.Join(editLedger(theirs, old, l, now))
 	written := max(b.written(), other.written())
 	if k, ok := l.kind().kind.(historyKind); ok && l.kind() == old.kind() {
-		history = k.joinHistory(l.unlessForeign(history, otherHistory), l.unlessForeign(otherHistory, history), now)
+		history = k.joinHistory(l.dropIfOtherQuota(history, otherHistory), l.dropIfOtherQuota(otherHistory, history), now)
 	}
 	b.clearLedger()
 	b.setHistory(history)

@@ -92,7 +92,7 @@ type replicatedKind interface {
 	merge(b *Cell, g ledger.Ledger, written int64, now calendar.Moment)
 }
 
-// A historyKind keeps a History.
+// A historyKind stores a History in its buckets: the previous period of a quota, or a rate's usage under a larger plan.
 type historyKind interface {
 	validHistory(h History) bool
 	// inherit computes the History, and adjusts the conversion, when a bucket switches to another limit of the same
@@ -117,7 +117,8 @@ type planKind interface {
 	// outranks reports whether a merged bucket gets the limit l rather than the other limit, which has the same
 	// version.
 	outranks(l, other Limit) bool
-	// absorb returns the level of a merged bucket, one of whose two versions had the other limit.
+	// absorb returns the level of a merged bucket. If other, the limit that lost the merge, has a smaller burst, the usage that
+	// did not fit into it is restored from the History.
 	absorb(b Cell, other Limit, now calendar.Moment) Level
 }
 
@@ -125,7 +126,7 @@ type planKind interface {
 type periodicKind interface {
 	// ended reports whether the period of a level is over.
 	ended(l Limit, v Level, now calendar.Moment) bool
-	// align returns level.at for the end of a period that another node or an earlier run has computed.
+	// align converts the end of a period, as another node or an earlier run has computed it, into a local Level.at.
 	align(l Limit, end int64) int64
 	// continues reports whether the request's limit, which is of this kind, takes over the level v without refilling it
 	// first.
@@ -148,7 +149,8 @@ type retimingKind interface {
 	retime(held ledger.Leases, from, to Limit)
 }
 
-// The optional interfaces of each kind.
+// The optional interfaces are found by type assertions, so a renamed method would silently turn one off. List every kind that
+// implements one here, to make that a compile error.
 var (
 	_ historyKind    = (*rateKind)(nil)
 	_ planKind       = (*rateKind)(nil)

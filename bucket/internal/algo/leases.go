@@ -10,7 +10,7 @@ import (
 
 // This file has the leases of a cell, which concurrency limits and windows share.
 
-// StrayLife is how long the release of an unknown lease is remembered at most.
+// StrayLife is the longest lifetime of the tombstone that the release of an unknown lease leaves.
 const StrayLife = time.Hour
 
 func (b *Cell) held() ledger.Leases {
@@ -69,7 +69,7 @@ func (b *Cell) setLease(l ledger.Lease, now calendar.Moment) {
 	l.Writer = b.Rule.Value().Writer
 	if l.Until > now.Mono {
 		if l.Stamp != 0 {
-			b.annex().written = l.Stamp
+			b.ensureExt().written = l.Stamp
 		}
 		b.setHeld(held.With(l))
 		return
@@ -102,6 +102,6 @@ func (b *Cell) setReleased(all ledger.Leases, now calendar.Moment) {
 // reset, and than the writer's earlier timestamps.
 func (b *Cell) stamp(after int64, now calendar.Moment) int64 {
 	_, reset, _ := b.ledgerHead()
-	b.annex().written = max(now.Clock.UnixNano(), max(after, reset, b.written())+1)
-	return b.more.written
+	b.ensureExt().written = max(now.Clock.UnixNano(), max(after, reset, b.written())+1)
+	return b.ext.written
 }

@@ -10,7 +10,7 @@ import (
 // A Decision is the result of one check.
 type Decision struct {
 	Allowed    bool
-	Paused     bool          // LockedFor is that of a pause
+	Paused     bool          // LockedFor refers to a pause, not to a lockout
 	Burst      int64         // tokens in a full bucket, under the limit that the bucket uses
 	Remaining  int64         // whole tokens left, from 0 to Burst
 	RetryAfter time.Duration // time until this cost can be allowed; 0 if it was allowed, or Never

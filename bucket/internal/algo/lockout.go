@@ -16,7 +16,7 @@ type Lock struct {
 	Paused bool // it is a pause; never set together with Lifted
 }
 
-// Valid reports whether the lock can have come from a store.
+// Valid reports whether a decoded lock is well-formed.
 func (k Lock) Valid() bool {
 	ordered := 0 < k.At && k.At < k.Until
 	bounded := k.Until-k.At <= 2*int64(calendar.MaxPeriod)
@@ -38,7 +38,7 @@ func (k Lock) remaining(l Limit, now calendar.Moment) time.Duration {
 
 // current returns the lock, or the zero Lock once it has no effect under the limit l, and no merge needs it.
 func (k Lock) current(l Limit, now calendar.Moment) Lock {
-	if k.Until == 0 || k.Until <= now.Clock.UnixNano()-int64(k.aftermath(l)) {
+	if k.Until == 0 || k.Until <= now.Clock.UnixNano()-int64(k.recoveryTime(l)) {
 		return Lock{}
 	}
 	return k
@@ -148,14 +148,14 @@ func (b *Cell) applyLocking(req Request, now calendar.Moment) (Response, Change)
 		changed = changed || paused != lock
 		lock = paused
 		req.Op = OpPeek
-	case op == OpTake && lock.remaining(l, now) > 0 && !lock.paces(l):
+	case op == OpTake && lock.remaining(l, now) > 0 && !lock.pausesRate(l):
 		// The take of a locked key uses no tokens, so it becomes a dry run.
 		req.Op = OpPeek
 		req.DryCost = req.Cost
 		req.Cost = 0
 	}
 	b.setLock(lock)
-	req.followPause(lock, now)
+	req.recordPause(lock, now)
 	o, c := l.kind().apply(b, req, now)
 	o.LockBegan = began
 	pending := b.lockState().unconfirmed
@@ -181,8 +181,8 @@ func (b *Cell) applyLocking(req Request, now calendar.Moment) (Response, Change)
 // exception is a reservation that starts after a pause.
 func (k Lock) respond(l Limit, req *Request, now calendar.Moment, d *Decision) {
 	left := k.remaining(l, now)
-	if k.paces(l) {
-		left = max(req.pauseLeft, 0) // as for the level, or the time between two readings of the clock would look like a queue
+	if k.pausesRate(l) {
+		left = max(req.pauseLeft, 0) // reuse the level's clock reading; a second one would differ, which would look like a queue
 	}
 	if left == 0 {
 		if !d.Allowed && req.DryCost > 0 && !k.Paused { // the real check would begin a lock
@@ -194,7 +194,7 @@ func (k Lock) respond(l Limit, req *Request, now calendar.Moment, d *Decision) {
 	d.Paused = k.Paused
 	d.Remaining = 0
 	d.ResetAfter = notBefore(d.ResetAfter, left)
-	startsAfterPause := k.paces(l) && d.Wait > 0
+	startsAfterPause := k.pausesRate(l) && d.Wait > 0
 	if req.deniable() && !startsAfterPause {
 		d.Allowed = false
 		d.RetryAfter = notBefore(d.RetryAfter, max(left, d.Wait))

@@ -17,8 +17,7 @@ func (t PeriodTier) noticeIn(end int64) int64 {
 // Notice returns the notice of the period with this end, or 0.
 func (s Tiers) Notice(end int64) int64 { return s.Last().noticeIn(end) }
 
-// SwapNotice is a compare-and-swap: it sets the notice to to if it equals from, and if the bucket's period has this
-// end.
+// SwapNotice is a compare-and-swap of the notice. It also fails if the bucket's current period does not end at end.
 func (b *Cell) SwapNotice(end, from, to int64, now calendar.Moment) (swapped bool) {
 	r := b.Rule.Value()
 	t := r.Tiers.Last()

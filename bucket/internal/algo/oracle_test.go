@@ -25,7 +25,7 @@ type oracle struct {
 }
 
 type oracleRule struct {
-	tokens, per, burst int64 // this many tokens come back in per nanoseconds
+	tokens, per, burst int64 // this many tokens refill in per nanoseconds
 }
 
 func rat(n int64) *big.Rat { return new(big.Rat).SetInt64(n) }
@@ -76,7 +76,7 @@ func (o *oracle) follow(r oracleRule, version uint64) {
 	o.rule, o.version = r, version
 }
 
-// wait returns how long the given tokens take to come back.
+// wait returns how long the given tokens take to refill.
 func (o *oracle) wait(tokens *big.Rat) time.Duration {
 	switch {
 	case tokens.Sign() <= 0:
@@ -277,7 +277,7 @@ func FuzzDecide(f *testing.F) {
 }
 
 // A bucket that is polled faster than it refills must not lose fractions of a token. Over an hour it yields
-// exactly its burst plus what comes back at its rate.
+// exactly its burst plus what refills at its rate.
 func TestPollingLosesNothing(t *testing.T) {
 	alloc.SkipUnderRace(t)
 	for _, c := range []struct {

@@ -51,22 +51,24 @@ func (x excess) history(now calendar.Moment) History {
 	return History(ledger.AppendNumbers(nil, x.limit.n, x.limit.d, x.limit.burst, x.deficit, now.Clock.UnixNano()))
 }
 
-// in returns the deficit in units of another limit.
-func (x excess) in(l Limit) int64 { return l.scale(x.deficit, x.limit) }
+// inUnitsOf returns the deficit in units of another limit.
+func (x excess) inUnitsOf(l Limit) int64 { return l.scale(x.deficit, x.limit) }
 
-// within lowers a level of the limit l until its deficit is at least the excess, but not below empty.
-func (x excess) within(l Limit, v Level) Level {
-	v.units = min(v.units, max(l.capacity()-x.in(l), 0))
+// applyTo lowers a level of the limit l until its deficit is at least the excess, but not below empty.
+func (x excess) applyTo(l Limit, v Level) Level {
+	v.units = min(v.units, max(l.capacity()-x.inUnitsOf(l), 0))
 	return v
 }
 
 func (*rateKind) absorb(b Cell, other Limit, now calendar.Moment) Level {
 	if l := b.Rule.Value().Limit; b.hasHistory() && l.burst > other.burst {
-		return excessAt(b.history(), now).within(l, b.Level)
+		return excessAt(b.history(), now).applyTo(l, b.Level)
 	}
 	return b.Level
 }
 
+// inherit converts reservations to the new rate. On a change of plan, a downgrade saves the usage that exceeds the new burst as
+// the History, and an upgrade restores it.
 func (*rateKind) inherit(b Cell, c conversion, req Request, now calendar.Moment) conversion {
 	from := b.Rule.Value().Limit
 	c.keepReservations(from)
@@ -78,13 +80,13 @@ func (*rateKind) inherit(b Cell, c conversion, req Request, now calendar.Moment)
 	x := excessAt(c.history, now)
 	c.after.accrue(l, now.Mono)
 	if l.burst > from.burst {
-		c.after = x.within(l, c.after)
+		c.after = x.applyTo(l, c.after)
 	}
 	clipped := l.scale(from.capacity()-c.before.units, from) > l.capacity()
-	if own := (excess{from, b.Level.deficit(from, now)}); clipped && own.in(l) > x.in(l) {
+	if own := (excess{from, b.Level.deficit(from, now)}); clipped && own.inUnitsOf(l) > x.inUnitsOf(l) {
 		x = own
 	}
-	if x.in(l) <= l.capacity()-max(c.after.units, 0) {
+	if x.inUnitsOf(l) <= l.capacity()-max(c.after.units, 0) {
 		x = excess{}
 	}
 	c.history = x.history(now)
@@ -94,9 +96,9 @@ func (*rateKind) inherit(b Cell, c conversion, req Request, now calendar.Moment)
 // outranks prefers the larger burst, which can hold the usage of both plans.
 func (*rateKind) outranks(l, other Limit) bool { return l.burst > other.burst }
 
-// followExcess applies an operation to the stored usage of the larger plan too. Units is how much the operation has
+// updateExcess applies an operation to the stored usage of the larger plan too. Units is how much the operation has
 // changed the bucket's deficit.
-func (b *Cell) followExcess(req *Request, units int64, now calendar.Moment) {
+func (b *Cell) updateExcess(req *Request, units int64, now calendar.Moment) {
 	l, x := b.Rule.Value().Limit, excessAt(b.history(), now)
 	v := Level{units: x.limit.capacity() - x.deficit}
 	switch {
@@ -117,7 +119,7 @@ func (*rateKind) validHistory(h History) bool {
 
 func (*rateKind) joinHistory(a, b History, now calendar.Moment) History {
 	x, y := excessAt(a, now), excessAt(b, now)
-	if y.deficit > 0 && (x.deficit == 0 || y.in(x.limit) > x.deficit) {
+	if y.deficit > 0 && (x.deficit == 0 || y.inUnitsOf(x.limit) > x.deficit) {
 		return b
 	}
 	return a

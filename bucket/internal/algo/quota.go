@@ -67,7 +67,7 @@ func (*quotaKind) fillTime(l Limit, c *calendar.Clock) time.Duration {
 	return l.period().CurrentLength(c)
 }
 
-// deficitBounds lets a quota keep all its usage.
+// deficitBounds sets no practical bound, so a quota counts all usage, however far beyond the limit.
 func (*quotaKind) deficitBounds(Limit) (deepest, carried int64) {
 	return ledger.MaxDeficit, math.MaxInt64
 }
@@ -129,7 +129,7 @@ func (*quotaKind) gauge(l Limit, now calendar.Moment) Gauge {
 }
 
 func (k *quotaKind) apply(b *Cell, req Request, now calendar.Moment) (o Response, c Change) {
-	if req.Age > 0 && b.settleEnded(&req, now) {
+	if req.Age > 0 && b.applyToEndedPeriod(&req, now) {
 		l, v, span := b.inPeriod(&req)
 		k.respond(l, v, span, 1, !req.Charge || v.units >= 0, now.Clock.In(l.period()), &o)
 		return o, Change{Scope: AllChanged}
@@ -141,7 +141,7 @@ func (k *quotaKind) apply(b *Cell, req Request, now calendar.Moment) (o Response
 		l, v, span := b.inPeriod(&req)
 		allowed, before := true, v.units
 		switch {
-		case b.misses(&req, now):
+		case b.ignores(&req, now):
 		case req.Charge:
 			allowed = k.charge(l, &v, req.Cost)
 		default:
@@ -154,7 +154,7 @@ func (k *quotaKind) apply(b *Cell, req Request, now calendar.Moment) (o Response
 		b.credit(&req, used, now)
 	}
 	if op.Restores() && b.Deficit() <= 0 {
-		b.refill(now) // an edit may have left the key in an overlapping period, which it leaves once unused
+		b.refill(now) // after an edit, the key may be in an old period; without usage it moves to the current one
 	}
 	c.Scope = b.tokenScope(&req, used)
 	if op == OpCharge && b.redeem(&req, now) {
@@ -181,12 +181,11 @@ func (k *quotaKind) preview(b *Cell, req Request, now calendar.Moment) (o Respon
 func (*quotaKind) record(b *Cell, op Op, now calendar.Moment, wall int64, apply func()) {
 	b.record(op, now, apply)
 	if b.Rule.Value().Writer != 0 && op.Consumes() {
-		b.annex().written = max(b.written(), wall)
+		b.ensureExt().written = max(b.written(), wall)
 	}
 }
 
-// charge takes tokens that were already spent, or refunds them if they are below zero. It reports whether the bucket
-// owes nothing.
+// charge takes tokens that were already spent, or refunds a negative number. It reports whether the usage is within the quota.
 func (*quotaKind) charge(l Limit, v *Level, tokens int64) bool {
 	if tokens < 0 {
 		v.refund(l, -tokens)
@@ -218,6 +217,7 @@ func (req *Request) Misses(l Limit, now time.Time) bool {
 	return req.Period != 0 && l.IsQuota() && req.missesSpan(l.period().At(now.UnixNano()))
 }
 
+// missesSpan reports whether the request refunds tokens that do not count in the period current.
 func (req *Request) missesSpan(current calendar.Span) bool {
 	if req.Op != OpRefund {
 		return false
@@ -228,16 +228,16 @@ func (req *Request) missesSpan(current calendar.Span) bool {
 	return !current.Has(int64(req.Period))
 }
 
-// misses reports whether an operation must change nothing: it refunds tokens of another period, or was delivered late
+// ignores reports whether an operation must change nothing: it refunds tokens of another period, or was delivered late
 // and predates a reset.
-func (b *Cell) misses(req *Request, now calendar.Moment) bool {
+func (b *Cell) ignores(req *Request, now calendar.Moment) bool {
 	return b.predatesReset(req, now) || req.Period != 0 && req.missesSpan(b.span())
 }
 
 // credit records the part of a refund that exceeds the bucket's usage, to offset usage that arrives later. Used is the
 // usage before the refund.
 func (b *Cell) credit(req *Request, used int64, now calendar.Moment) {
-	if r := b.Rule.Value(); r.Writer != 0 && -req.Cost > used && !b.misses(req, now) {
+	if r := b.Rule.Value(); r.Writer != 0 && -req.Cost > used && !b.ignores(req, now) {
 		g := b.ledger(now)
 		g.AddCredit(r.Writer, -req.Cost-used, now.Clock.UnixNano())
 		b.setLedger(g)
@@ -246,17 +246,17 @@ func (b *Cell) credit(req *Request, used int64, now calendar.Moment) {
 
 // HasCredit reports whether refunds have exceeded the bucket's usage, and later charges have not yet used up the
 // difference.
-func (b *Cell) HasCredit() bool { return b.hasLedger() && b.more.ledger.HasCredit() }
+func (b *Cell) HasCredit() bool { return b.hasLedger() && b.ext.ledger.HasCredit() }
 
 // redeem offsets a late charge, which has just been applied, against the credit from a refund that overtook it. It
 // reports whether the bucket has changed.
 func (b *Cell) redeem(req *Request, now calendar.Moment) bool {
 	r := b.Rule.Value()
-	if req.Age <= 0 || !b.hasLedger() || b.misses(req, now) {
+	if req.Age <= 0 || !b.hasLedger() || b.ignores(req, now) {
 		return false
 	}
 	g := b.ledger(now)
-	units := g.Redeem(r.Writer, min(req.Cost+req.Applied, b.Deficit()), req.owedSince(now)-int64(req.ageSlack()), now.Clock.UnixNano())
+	units := g.Redeem(r.Writer, min(req.Cost+req.Applied, b.Deficit()), req.issuedAt(now)-int64(req.ageSlack()), now.Clock.UnixNano())
 	if units == 0 {
 		return false
 	}
@@ -312,5 +312,5 @@ func (k *quotaKind) followLevel(b *Cell, deficit int64, now calendar.Moment) {
 
 func (k *quotaKind) merge(b *Cell, g ledger.Ledger, written int64, now calendar.Moment) {
 	k.tokenBased.merge(b, g, written, now)
-	b.annex().written = written
+	b.ensureExt().written = written
 }

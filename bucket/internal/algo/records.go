@@ -7,7 +7,7 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
-// This file says which buckets are long-lived records that have to be saved to disk, and bounds their size.
+// This file decides which buckets are saved to disk as they change, and bounds their size.
 
 // KeepsUsage reports whether the limit is a billed quota: one with Billing.Keep.
 func (l Limit) KeepsUsage() bool { return l.IsQuota() && l.params.Value().duration > 0 }
@@ -29,7 +29,7 @@ func (b *Cell) Durable() bool {
 	}
 }
 
-// historyBytes is what HeapBytes gains when a period with one writer ends.
+// historyBytes is how much HeapBytes grows when a period with one writer is closed and stored as the history.
 const historyBytes = 96
 
 // Growth returns by how many bytes a billed bucket will grow when its period ends.
@@ -40,14 +40,14 @@ func (b *Cell) Growth() int64 {
 	return historyBytes
 }
 
-// Compact sums up the usage counters of a quota's writers before w, except for the newest spare of them. If a later
-// merge brings more usage of the summed writers, it may be lost, so the caller must know that no node has any.
+// Compact shrinks a quota's ledgers by folding the counters of the writers older than w into one. The newest spare of those
+// stay separate. A later merge may lose further usage of a folded writer, so the caller must know that no node has any.
 func (b *Cell) Compact(w ledger.Writer, spare int, now calendar.Moment) Change {
-	if !b.Rule.Value().IsQuota() || b.more == nil {
+	if !b.Rule.Value().IsQuota() || b.ext == nil {
 		return Change{}
 	}
 	changed := false
-	p, text, _ := readPast(b.history())
+	p, text, _ := decodePeriod(b.history())
 	if text.SharesBefore(w) >= spare+2 {
 		g, _ := text.Decode() // historyOf has written it
 		changed = g.Compact(w, spare, now.Clock.UnixNano())
@@ -55,7 +55,7 @@ func (b *Cell) Compact(w ledger.Writer, spare int, now calendar.Moment) Change {
 			b.setHistory(historyOf(p.Span, g))
 		}
 	}
-	if b.more.ledger.SharesBefore(w) >= spare+2 {
+	if b.ext.ledger.SharesBefore(w) >= spare+2 {
 		if g := b.ledger(now); g.Compact(w, spare, now.Clock.UnixNano()) {
 			b.SetWriter(w)
 			b.setLedger(g)

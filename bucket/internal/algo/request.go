@@ -18,10 +18,9 @@ type Request struct {
 	Locks   bool
 	// decidesByTime says that the request's limit decides, while the bucket keeps its own: see Cell.decideByTime.
 	decidesByTime bool
-	// followsPause says that the bucket has a pause, which ends after the time pauseLeft. That is negative once it has
-	// ended: see pause.go.
-	followsPause bool
-	pauseLeft    time.Duration
+	// hasPause says that the bucket has a pause, and pauseLeft is the time until its end, negative afterwards: see pause.go.
+	hasPause  bool
+	pauseLeft time.Duration
 
 	Limit   Limit
 	Version uint64
@@ -120,8 +119,8 @@ func (req *Request) retryCost() int64 {
 // against a refund that has overtaken it.
 func (req *Request) ageSlack() time.Duration { return max(req.Timeout, 100*time.Millisecond) }
 
-// owedSince returns when the client made an operation that is delivered late, in Unix nanoseconds. The time on the
+// issuedAt returns when the client made an operation that is delivered late, in Unix nanoseconds. The time on the
 // network makes the result too late, never too early.
-func (req *Request) owedSince(now calendar.Moment) int64 {
+func (req *Request) issuedAt(now calendar.Moment) int64 {
 	return now.Clock.UnixNano() - int64(req.Age)
 }

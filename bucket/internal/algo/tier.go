@@ -10,9 +10,9 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
-// The bucket of a quota stores a tier for each of its last two periods: the plan, the quota and the billing day. Usage
-// reports need them, as do callers that do not name them. They are not part of the bucket's limit, because checks that
-// must not change them can still change the limit. They are part of its interned Rule, because most keys share them.
+// The bucket of a quota stores a tier for each of its last two periods: the plan, the quota and the billing day. Usage reports
+// show them, and they are the defaults for requests that omit them. They are separate from the bucket's limit, because some
+// checks replace the limit but must leave the tiers alone. They are part of its interned Rule, because most keys share them.
 //
 // A report shows usage beyond the stored quota as overage. So when a quota is lowered within a period, the stored quota
 // stays at least as high as the usage that the former quota covered.
@@ -29,7 +29,7 @@ type Tier struct {
 
 // Tiers encodes up to two PeriodTiers, the later first. It is stored on disk. Each has the signed varints end, changes,
 // quota, day and the length of the plan, and then the plan. If the later one has a Notice, or a Named that is not its
-// Plan, those follow the second tier, where release 72a1f5d stops reading.
+// Plan, those follow the second tier, where v0.4.0 stops reading.
 type Tiers string
 
 // A PeriodTier is the plan, the quota and the billing day that applied last in one period of a quota.
@@ -38,7 +38,8 @@ type PeriodTier struct {
 	Quota int64 // tokens that do not count as overage, or Unlimited
 	Day   int64 // the billing day that a caller has named last, or 0
 	Plan  string
-	// Named is the plan that the last take or charge has named. It differs from Plan under an override, and applies when that ends.
+	// Named is the plan that the last take or charge asked for. It differs from Plan while the key has an override, and takes
+	// effect when the override ends.
 	Named  string
 	Notice int64 // which usage thresholds were reported: see notice.go
 	// changes counts the updates within the period, and the higher count wins a merge. A timestamp would differ for
@@ -59,8 +60,8 @@ func covered(quota, used int64) int64 {
 	return min(quota, used)
 }
 
-// filler is encoded in place of a missing second tier if more fields follow. Its End is too early for any real period.
-var filler = PeriodTier{End: 1, changes: 1}
+// placeholderTier is encoded in place of a missing second tier if more fields follow. Its End is too early for any real period.
+var placeholderTier = PeriodTier{End: 1, changes: 1}
 
 func (s Tiers) decode() (all [2]PeriodTier, ok bool) {
 	r := ledger.Reader{Rest: ledger.Text(s)}
@@ -78,7 +79,7 @@ func (s Tiers) decode() (all [2]PeriodTier, ok bool) {
 	if r.Bad {
 		return [2]PeriodTier{}, false
 	}
-	if all[1] == filler {
+	if all[1] == placeholderTier {
 		all[1] = PeriodTier{}
 	}
 	return all, true
@@ -97,7 +98,7 @@ func readPlan(r *ledger.Reader) (plan string) {
 func encodeTiers(last, earlier PeriodTier) Tiers {
 	extended := last.Notice != 0 || last.Named != last.Plan
 	if extended && earlier.End == 0 {
-		earlier = filler
+		earlier = placeholderTier
 	}
 	var b []byte
 	for _, t := range [...]PeriodTier{last, earlier} {
@@ -116,7 +117,7 @@ func (l Limit) hasTiers() bool {
 	return ok
 }
 
-// Valid reports whether the text can have come from a store.
+// Valid reports whether s can be decoded.
 func (s Tiers) Valid() bool {
 	_, ok := s.decode()
 	return ok
@@ -208,8 +209,8 @@ func (b *Cell) storesTierOf(req *Request) bool {
 	return !tier.StandIn && !ordinary && !tooLong
 }
 
-// inheritPlan keeps the plan of the last tier if the request has none, and runs under an override or uses no tokens.
-// IsCurrent says that the last tier belongs to the current period.
+// inheritPlan copies the plan of the last tier into t if the request names no plan, and either runs under an override or uses
+// no tokens. IsCurrent says that the last tier belongs to the current period.
 func (t *PeriodTier) inheritPlan(last *PeriodTier, req *Request, isCurrent, denied bool) {
 	usedNothing := denied || req.Cost == 0
 	switch {
@@ -263,7 +264,7 @@ func (b *Cell) coverFormer(former Rule, req *Request, now calendar.Moment) {
 		return
 	}
 	used := b.Deficit()
-	owedBeforeEdit := req.Op == OpCharge && req.Age > 0 && req.owedSince(now) < req.Since
+	owedBeforeEdit := req.Op == OpCharge && req.Age > 0 && req.issuedAt(now) < req.Since
 	if owedBeforeEdit {
 		used = ledger.Add(used, req.Cost)
 	}

@@ -16,7 +16,7 @@ func TestTiersKeepWhatOlderReleasesLack(t *testing.T) {
 				t.Errorf("%+v and %+v are read as %+v, %t", last, earlier, all, ok)
 			}
 			if !strings.HasPrefix(string(text), string(encodeTiers(plain, earlier))) {
-				t.Errorf("%q does not begin with what 72a1f5d reads", text)
+				t.Errorf("%q does not begin with what v0.4.0 reads", text)
 			}
 			if last != plain && text[:len(text)-1].Valid() {
 				t.Errorf("%q is valid without its last byte", text)

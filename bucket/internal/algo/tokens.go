@@ -56,5 +56,5 @@ func (b *Cell) predatesReset(req *Request, now calendar.Moment) bool {
 		return false
 	}
 	_, reset, _ := b.ledgerHead()
-	return reset != 0 && req.owedSince(now) < reset
+	return reset != 0 && req.issuedAt(now) < reset
 }

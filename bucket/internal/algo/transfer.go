@@ -47,7 +47,7 @@ func (b *Cell) Import(st *State, now calendar.Moment) {
 	b.setHistory(st.History)
 	b.setLock(st.Lock)
 	if st.Written != 0 || st.Ledger != "" {
-		b.annex().written, b.annex().ledger = st.Written, st.Ledger
+		b.ensureExt().written, b.ensureExt().ledger = st.Written, st.Ledger
 	}
 	b.Level = st.level(b.Rule.Value().Limit, now)
 	*b = b.kind().install(*b, st.Leases, now)

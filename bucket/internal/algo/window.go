@@ -49,7 +49,7 @@ func (*windowKind) parse(text string, _ int64, _ time.Duration, burst int64) (Li
 
 func (*windowKind) format(l Limit) string { return windowInfo.name + " " + l.hold().String() }
 
-// gauge ranks a bucket as exhausted only if the window is full.
+// gauge treats a bucket as exhausted only if its window allows no more hits.
 func (*windowKind) gauge(l Limit, now calendar.Moment) Gauge {
 	return Gauge{limit: l, expired: now.Mono, exhaustedBelow: 1}
 }
@@ -67,7 +67,7 @@ func (k *windowKind) apply(b *Cell, req Request, now calendar.Moment) (o Respons
 		whole = true
 	case op == OpRefund:
 		c.hits = k.refund(b, &req, now)
-	case op == OpCharge: // as for a rate, the debt ends at one full window
+	case op == OpCharge: // as for a rate, the debt is capped at one full window
 		if req.Age >= l.hold() {
 			req.Cost = 0
 		}
