@@ -13,7 +13,8 @@ import (
 	"time"
 )
 
-// backupAttempts bounds how often Backup opens the files. That takes far less time than writing a snapshot does.
+// backupAttempts bounds how often Backup starts over because the node has replaced its snapshot. Opening the files is much
+// faster than writing a snapshot, so few attempts are needed.
 const backupAttempts = 100
 
 // errReplaced says that a snapshot was completed while the files of a backup were being opened.
@@ -37,15 +38,15 @@ func Backup(path string, w io.Writer) error {
 // A backup is one attempt to archive a directory. Files are only appended to, replaced by a rename or removed, so an open file
 // keeps its content up to the size that it had.
 type backup struct {
-	dir    *Dir // is not open, and serves to read files; it gets the owner of the first one
+	dir    *Dir // unlocked, and only for reading; takes its cluster and node id from the first file
 	opened []*file
 
-	mark     mark
-	marked   bool
-	snapshot *file // nil if there is none
-	segments []uint64
-	logs     []string
-	files    map[string]*file // by name
+	watermark    watermark
+	hasWatermark bool
+	snapshot     *file // nil if there is none
+	segments     []uint64
+	logs         []string
+	files        map[string]*file // by name
 }
 
 func (b *backup) run(w io.Writer) error {
@@ -100,7 +101,7 @@ func (b *backup) listLogs() (names []string, err error) {
 	}
 	for _, f := range files {
 		name := f.Name()
-		if name == lockName || name == bucketName || strings.Contains(name, ".") {
+		if name == lockName || name == snapshotName || strings.Contains(name, ".") {
 			continue
 		}
 		info, err := os.Stat(b.dir.path(name)) // follows a symbolic link, as a node does
@@ -114,7 +115,7 @@ func (b *backup) listLogs() (names []string, err error) {
 	return names, nil
 }
 
-// open adds a file to the backup. All files must have the same owner.
+// open adds a file to the backup. All files must belong to the same node.
 func (b *backup) open(name string) (*file, error) {
 	info, err := os.Stat(b.dir.path(name))
 	if err != nil {
@@ -136,7 +137,8 @@ func (b *backup) open(name string) (*file, error) {
 	return f, nil
 }
 
-// nodeLogs are the logs that nodes write. Only its name tells one that has lost its head from another file.
+// nodeLogs are the logs that nodes write. If the header of a log is damaged, only its name distinguishes it from an unrelated
+// file.
 var nodeLogs = []string{"edits", "envoy", "events", "gaps", "limits", "members"}
 
 // openLog adds a log to the backup. It leaves out a file that no node has written, such as an earlier archive.
@@ -151,7 +153,7 @@ func (b *backup) openLog(name string) error {
 	return nil
 }
 
-// verifyLogs allows a last record that is still being written.
+// verifyLogs returns an error if a log is damaged. An incomplete last record is allowed, since the node may be writing it.
 func (b *backup) verifyLogs() error {
 	for _, name := range b.logs {
 		f := b.files[name]
@@ -168,10 +170,10 @@ func (b *backup) verifyLogs() error {
 // openBuckets opens the snapshot and the segments. A segment is removed only after the snapshot that replaces it is in place. So
 // they belong together if the snapshot is still the same afterwards.
 func (b *backup) openBuckets() (err error) {
-	if err := b.readMark(); err != nil { // first, since an earlier mark stays true
+	if err := b.readWatermark(); err != nil { // first, since files that are opened later contain at least what it promises
 		return err
 	}
-	b.snapshot, err = b.open(bucketName)
+	b.snapshot, err = b.open(snapshotName)
 	if ignoreMissing(err) != nil {
 		return err
 	}
@@ -186,7 +188,7 @@ func (b *backup) openBuckets() (err error) {
 			return err
 		}
 	}
-	current, err := os.Stat(b.dir.path(bucketName))
+	current, err := os.Stat(b.dir.path(snapshotName))
 	if err != nil {
 		return ignoreMissing(err)
 	}
@@ -200,29 +202,29 @@ func (b *backup) openBuckets() (err error) {
 	return err
 }
 
-func (b *backup) readMark() (err error) {
+func (b *backup) readWatermark() (err error) {
 	b.dir.lock, err = os.Open(b.dir.path(lockName))
 	if err != nil {
 		return ignoreMissing(err)
 	}
-	b.mark, b.marked = b.dir.readMark()
+	b.watermark, b.hasWatermark = b.dir.readWatermark()
 	return b.dir.lock.Close()
 }
 
-// verify reads the snapshot and the segments that follow it, and returns which those are. It leaves out the other segments, and
-// what follows the last whole record of a batch that is still being written.
-func (b *backup) verify() (span, error) {
-	s := snapshot{each: func(*Partition) {}}
+// verify checks the snapshot and the segments that follow it for damage, and returns the range of those segments. It excludes
+// older segments from the backup, and the incomplete end of a batch that is still being written.
+func (b *backup) verify() (segmentRange, error) {
+	s := replayState{each: func(*Partition) {}}
 	if b.snapshot == nil {
-		s.absent = true
+		s.noSnapshot = true
 		s.next = 1
 	} else if err := verifyFile(&s, b.snapshot); err != nil {
-		return span{}, err
+		return segmentRange{}, err
 	}
-	if hasHole(b.segments, s.next) || (b.marked && lacksSnapshot(&s, b.segments, b.mark)) {
-		return span{}, damagedError("the snapshot or a segment of its log is missing")
+	if hasHole(b.segments, s.next) || (b.hasWatermark && lacksSnapshot(&s, b.segments, b.watermark)) {
+		return segmentRange{}, damagedError("the snapshot or a segment of its log is missing")
 	}
-	s.changes = true
+	s.inChangeLog = true
 	last := lastOf(b.segments)
 	for _, n := range b.segments {
 		name := segmentName(n)
@@ -232,34 +234,34 @@ func (b *backup) verify() (span, error) {
 			delete(b.files, name)
 			continue
 		case n == last:
-			if err := f.dropTear(); err != nil {
-				return span{}, err
+			if err := f.dropTornWrite(); err != nil {
+				return segmentRange{}, err
 			}
-		case n == b.mark.segment && uint64(f.size) < b.mark.least:
-			return span{}, damagedError(name + " is cut short")
+		case n == b.watermark.segment && uint64(f.size) < b.watermark.atLeast:
+			return segmentRange{}, damagedError(name + " is cut short")
 		}
 		if err := verifyFile(&s, f); err != nil {
-			return span{}, err
+			return segmentRange{}, err
 		}
 	}
 	first := s.next
 	if first == 0 && len(b.segments) > 0 { // the snapshot of a graceful stop names no segment
 		first = b.segments[0]
 	}
-	return span{first: first, last: max(first, last)}, nil
+	return segmentRange{first: first, last: max(first, last)}, nil
 }
 
-// dropTear makes a segment end where its last batch is torn.
-func (r *reader) dropTear() error {
+// dropTornWrite makes the reader end before the incomplete part of a segment's last batch. The file is not changed.
+func (r *reader) dropTornWrite() error {
 	ahead := *r
-	tear, torn, err := ahead.findTear()
+	tear, torn, err := ahead.findTornWrite()
 	if torn {
 		r.size = tear
 	}
 	return err
 }
 
-func verifyFile(s *snapshot, f *file) error {
+func verifyFile(s *replayState, f *file) error {
 	whole, err := s.read(f)
 	s.head.Notes = nil // they would only take memory
 	if err == nil && !whole {
@@ -272,15 +274,15 @@ func damagedError(problem string) error {
 	return fmt.Errorf("%s: expected an undamaged data directory, as a node leaves it after its next snapshot", problem)
 }
 
-// write writes the archive. The lock comes first, so that even a part of the archive is outdated. The buckets come last, since a
-// node reports missing usage as a gap, but cannot notice missing edits.
-func (b *backup) write(w io.Writer, segments span) error {
+// write writes the archive. The lock file comes first, so that even a truncated archive is recognized as a restored backup. The
+// buckets come last, since a node detects and reports missing usage, but cannot detect missing edits.
+func (b *backup) write(w io.Writer, segments segmentRange) error {
 	archive := tar.NewWriter(w)
 	lock := archivedLock(segments)
 	if err := addFile(archive, lockName, b.opened[0].f, bytes.NewReader(lock), int64(len(lock))); err != nil {
 		return err
 	}
-	names := append(slices.Clone(b.logs), bucketName)
+	names := append(slices.Clone(b.logs), snapshotName)
 	for _, n := range b.segments {
 		names = append(names, segmentName(n))
 	}

@@ -2,15 +2,15 @@ package datadir
 
 import "time"
 
-// A Clock is what the clocks of this machine say at one moment.
+// A Clock is one reading of the machine's clocks.
 type Clock struct {
-	Boot string        // id of this run of the machine; empty if the system has none
-	Up   time.Duration // how long the machine has run, sleep included
+	Boot string        // the kernel's boot id; empty if the system has none
+	Up   time.Duration // uptime, including suspension
 	Wall time.Time
 }
 
-// since returns how much time has passed since then. Within one run of the machine Up counts, as nobody can
-// set that clock. A clock that went back gives 0, so that no bucket gains what it has not earned.
+// since returns the time elapsed since then. Unless the machine has rebooted, it uses the uptime, which cannot be set. It
+// returns 0 if the clock went backwards, so that buckets do not refill.
 func (c Clock) since(then Clock) time.Duration {
 	if c.Boot != "" && c.Boot == then.Boot {
 		return max(0, c.Up-then.Up)

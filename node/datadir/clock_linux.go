@@ -11,7 +11,7 @@ import (
 
 // bootID is read once, since it stays the same as long as the machine runs.
 var bootID = sync.OnceValue(func() string {
-	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // without it the wall clock counts
+	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // without a boot id, Clock.since uses the wall clock
 	return strings.TrimSpace(string(id))
 })
 

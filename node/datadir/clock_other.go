@@ -4,5 +4,5 @@ package datadir
 
 import "time"
 
-// realClock has the wall clock alone on this system.
+// realClock reads only the wall clock on this system.
 func realClock() Clock { return Clock{Wall: time.Now()} }

@@ -8,8 +8,8 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// Two partitions are written 10 s apart, and read 20 s later. Each must have gained what came back since it
-// was written, however the clocks were set meanwhile.
+// Two partitions are written 10 s apart, and read 20 s later. Each must have refilled for the time since it was written,
+// however the clocks were set meanwhile.
 func TestBucketsRefillWhileNobodyRuns(t *testing.T) {
 	const token = int64(time.Second) // in units
 	const ten, twenty, thirty = 10 * time.Second, 20 * time.Second, 30 * time.Second
@@ -21,8 +21,8 @@ func TestBucketsRefillWhileNobodyRuns(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		boot          string         // of the machine when the buckets are written
-		clocks        func(*machine) // sets them while nobody runs
-		first, second time.Duration  // which came back
+		clocks        func(*machine) // changes the clocks while the node is down
+		first, second time.Duration  // refilled
 	}{
 		"same run":                       {"first", wallClock(0), thirty, twenty},
 		"same run, wall clock ahead":     {"first", wallClock(time.Hour), thirty, twenty},

@@ -16,18 +16,17 @@ import (
 	"github.com/tokenring/tokenring/test/support/testseed"
 )
 
-// A harm is what has happened to a file.
+// A harm is one way in which a file was damaged.
 type harm struct {
 	name string
 	file []byte
 }
 
-// has reports whether the bytes of a record are still there, one behind the other.
+// has reports whether the file still contains a record intact.
 func (h harm) has(record []byte) bool { return bytes.Contains(h.file, record) }
 
-// harms damages a file at one random place, in several ways. Fewer bytes are missing than a record has: if it
-// were as many as the next one has, the reader would pass over that too, since it trusts the length of a
-// record whose head is whole.
+// harms damages a file at one random offset, in several ways. It removes fewer bytes than a record has. Otherwise the reader
+// could skip an intact record too, since it trusts the length in an intact header.
 func harms(r *rand.Rand, file []byte) []harm {
 	at := r.IntN(len(file))
 	end := min(len(file), at+1+r.IntN(200))
@@ -45,7 +44,7 @@ func harms(r *rand.Rand, file []byte) []harm {
 // recordsOf returns the records of one kind as they stand in a file, and where the first of them begins.
 func recordsOf(t *testing.T, file []byte, kind byte) (records [][]byte, first int) {
 	t.Helper()
-	r := &reader{file: bytes.NewReader(file), size: int64(len(file)), at: int64(fileHead)}
+	r := &reader{file: bytes.NewReader(file), size: int64(len(file)), at: int64(fileHeaderSize)}
 	for r.at < r.size {
 		from := r.at
 		k, _, err := r.next()
@@ -71,8 +70,7 @@ func aside(t *testing.T, path string) []string {
 	return names
 }
 
-// Whatever happens to the file of buckets, all partitions whose bytes are whole come back as they were, and
-// no others.
+// However the snapshot is damaged, exactly the partitions whose records are intact are read, unchanged.
 func TestDamagedBuckets(t *testing.T) {
 	m, r := newMachine(), testseed.Rand(t)
 	path := t.TempDir()
@@ -117,7 +115,7 @@ func TestDamagedBuckets(t *testing.T) {
 	}
 }
 
-// A damaged file counts until the next one is written, also if the node crashes before that.
+// A damaged file stays in use until it is replaced, even across another crash.
 func TestDamagedFileSurvivesACrash(t *testing.T) {
 	m, path := newMachine(), t.TempDir()
 	d := open(t, m.config(path))
@@ -126,7 +124,7 @@ func TestDamagedFileSurvivesACrash(t *testing.T) {
 		t.Fatal(err)
 	}
 	first, _ := read(t, d)
-	m.Wall = m.Wall.Add(time.Second) // nothing comes back, since Up counts
+	m.Wall = m.Wall.Add(time.Second) // nothing refills, since elapsed time is measured by Up
 	again, _ := read(t, d)
 	if len(first) == 0 || !reflect.DeepEqual(first, again) {
 		t.Errorf("%d partitions, and %d after a crash", len(first), len(again))

@@ -159,7 +159,7 @@ func TestBucketsComeBack(t *testing.T) {
 	}
 }
 
-// checkFiles fails unless a directory has these files alone, and only their owner may read them.
+// checkFiles fails unless a directory has only these files, and only their owner may read them.
 func checkFiles(t *testing.T, path string, want ...string) {
 	t.Helper()
 	files, err := os.ReadDir(path)

@@ -13,17 +13,17 @@ import (
 	"sync/atomic"
 )
 
-// Config says where the directory is and whose. Path, Cluster and ID are required.
+// Config names a data directory and the node that it belongs to. Path, Cluster and ID are required.
 type Config struct {
 	Path    string
 	Cluster string       // name of the cluster
-	ID      string       // of the node
+	ID      string       // id of the node
 	Logger  *slog.Logger // nil logs nothing
-	Clock   func() Clock // nil is the real one
+	Clock   func() Clock // nil uses the system's clocks
 	// Sync makes what was written to a file or directory durable; nil is File.Sync. A simulation injects disk faults with it.
 	Sync func(*os.File) error
-	// Identity tells the lock file from a copy of it; nil uses its birth time or inode number. A simulation that copies the
-	// directory at each crash sets it.
+	// Identity returns a number that distinguishes the lock file from a copy of it; nil uses its birth time or inode number. A
+	// simulation that copies the directory at each crash sets it.
 	Identity func(*os.File) uint64
 }
 
@@ -31,23 +31,23 @@ type Config struct {
 type Dir struct {
 	config Config
 
-	lock     *os.File
-	unlock   sync.Once
-	identity identity    // of lock
-	adopted  atomic.Bool // this run has recorded identity
+	lock             *os.File
+	unlock           sync.Once
+	identity         identity    // of the lock file
+	identityRecorded atomic.Bool // this process has written identity into the lock file
 
-	snapshots, logs *lane
+	snapshots, logs *ioQueue
 	changes         changeLog
 }
 
 const (
-	lockName   = "lock"
-	bucketName = "buckets"
-	unfinished = ".unfinished" // ends the name of a file that is being written
+	lockName     = "lock"
+	snapshotName = "buckets"
+	tempSuffix   = ".unfinished" // marks a temporary file, which is renamed once it is complete
 )
 
 var (
-	errUsed   = errors.New("another process uses this directory: each node needs its own data directory")
+	errInUse  = errors.New("another process uses this directory: each node needs its own data directory")
 	errClosed = errors.New("the data directory is closed")
 )
 
@@ -62,8 +62,8 @@ func Open(c Config) (*Dir, error) {
 	if c.Sync == nil {
 		c.Sync = (*os.File).Sync
 	}
-	d := &Dir{config: c, snapshots: newLane(10), logs: newLane(5), changes: changeLog{lane: newLane(5)}}
-	d.changes.watchdog = &watchdog{dir: d, turn: make(chan struct{}, 1)}
+	d := &Dir{config: c, snapshots: newIOQueue(10), logs: newIOQueue(5), changes: changeLog{queue: newIOQueue(5)}}
+	d.changes.watchdog = &watchdog{dir: d, fileSem: make(chan struct{}, 1)}
 	if err := create(c.Path); err != nil {
 		return nil, fmt.Errorf("create the data directory: %w", err)
 	}
@@ -89,8 +89,8 @@ func create(path string) error {
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return err
 	}
-	// The directory has to outlive a power cut, as its files do. This fails if the user may not list the
-	// directory above; then the system writes the name some seconds later.
+	// Sync the parent, so that the new directory survives a power loss. That fails without read permission on the parent, in
+	// which case the kernel writes the entry back within seconds.
 	_ = syncDir(filepath.Dir(path), (*os.File).Sync)
 	return nil
 }
@@ -100,10 +100,10 @@ func unwritable(err error) error {
 		"may create files: %w", err)
 }
 
-// prepare tries whether files can be written, removes unfinished ones, and looks for those of other nodes.
+// prepare checks that the directory is writable, removes temporary files, and fails if a file belongs to another node.
 func (d *Dir) prepare() error {
-	// One byte shows more than an empty file: that needs no space on a full disk.
-	probe := d.path("probe" + unfinished)
+	// Write one byte, since an empty file can be created even on a full disk.
+	probe := d.path("probe" + tempSuffix)
 	if err := os.WriteFile(probe, []byte{0}, 0o600); err != nil {
 		return errors.Join(unwritable(err), ignoreMissing(os.Remove(probe)))
 	}
@@ -114,13 +114,13 @@ func (d *Dir) prepare() error {
 	for _, f := range files {
 		switch name := f.Name(); {
 		case !f.Type().IsRegular():
-		case strings.HasSuffix(name, unfinished):
+		case strings.HasSuffix(name, tempSuffix):
 			if err := os.Remove(d.path(name)); err != nil {
 				return fmt.Errorf("remove an unfinished file: %w", err)
 			}
-		case !strings.Contains(name, "."): // others are not read
+		case !strings.Contains(name, "."): // only the snapshot and the logs are checked
 			var foreign *ForeignError
-			if err := d.check(name); errors.As(err, &foreign) {
+			if err := d.checkHeader(name); errors.As(err, &foreign) {
 				return err
 			}
 		}
@@ -128,10 +128,10 @@ func (d *Dir) prepare() error {
 	return nil
 }
 
-// Close waits until no file is used, and lets other processes use the directory. If a write hangs, it returns an error, and the
-// directory stays locked. It may be called twice.
+// Close waits for running operations, and unlocks the directory. If a write hangs, it returns an error, and the directory stays
+// locked. It may be called twice.
 func (d *Dir) Close() (err error) {
-	for _, l := range []*lane{d.snapshots, d.changes.lane, d.logs} {
+	for _, l := range []*ioQueue{d.snapshots, d.changes.queue, d.logs} {
 		if l.close() {
 			err = fmt.Errorf("close the data directory: %w", errHung)
 		}

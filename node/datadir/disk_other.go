@@ -4,7 +4,7 @@ package datadir
 
 import "os"
 
-// lock does nothing on this system: here the user sees to it that each node has a directory of its own.
+// lock does nothing on this system, so the operator must ensure that nodes do not share a directory.
 func lock(*os.File) error { return nil }
 
 // syncDir does nothing on this system, which does not open directories as files.

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lock locks a file until it is closed, and returns errUsed if another process has done so. The system closes
-// the files of a process that ends, however that happens.
+// lock takes an exclusive lock on a file until it is closed, or returns errInUse if another process holds it. The kernel
+// releases the lock even if the process crashes.
 func lock(f *os.File) error {
 	for {
 		err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
@@ -19,13 +19,13 @@ func lock(f *os.File) error {
 		case errors.Is(err, unix.EINTR):
 			continue
 		case errors.Is(err, unix.EWOULDBLOCK):
-			return errUsed
+			return errInUse
 		}
 		return err
 	}
 }
 
-// syncDir writes the names of the files in a directory to disk.
+// syncDir syncs a directory, which makes the creation and renaming of its files durable.
 func syncDir(path string, sync func(*os.File) error) error {
 	d, err := os.Open(path)
 	if err != nil {
@@ -43,7 +43,7 @@ func inode(f *os.File) uint64 {
 	return st.Ino
 }
 
-// chownLike gives a file the user and the group of another one. Only root has to, and only root can.
+// chownLike gives f the user and the group of another file. It does nothing unless the process runs as root.
 func chownLike(f *os.File, like os.FileInfo) error {
 	st, ok := like.Sys().(*syscall.Stat_t)
 	if !ok || os.Geteuid() != 0 {

@@ -14,7 +14,7 @@ import (
 // A ForeignError says that a file belongs to another cluster or node, as after it was copied by mistake.
 type ForeignError struct {
 	Path        string
-	Cluster, ID string // whose file it is
+	Cluster, ID string // the node that wrote the file
 }
 
 func (e *ForeignError) Error() string {
@@ -33,7 +33,7 @@ func (e *NewerError) Error() string {
 		"data directory. The file stays as it is", e.Path, e.Format, format)
 }
 
-// A file is open for reading.
+// A file is a snapshot, a segment or a log that is open for reading.
 type file struct {
 	reader
 	f *os.File
@@ -41,21 +41,21 @@ type file struct {
 
 func (f *file) Close() error { return f.f.Close() }
 
-// read opens a file behind its head and owner. A damaged head is no error, as the records behind it may be
-// whole.
+// read opens a file, positioned after its header and owner record. A damaged header is not an error, since the records after it
+// may be intact.
 func (d *Dir) read(name string) (*file, error) {
 	f, err := os.Open(d.path(name))
 	if err != nil {
 		return nil, err
 	}
 	r := &file{f: f}
-	if err := d.begin(r); err != nil {
+	if err := d.readHeader(r); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
 	return r, nil
 }
 
-func (d *Dir) begin(r *file) error {
+func (d *Dir) readHeader(r *file) error {
 	info, err := r.f.Stat()
 	if err != nil {
 		return err
@@ -70,12 +70,12 @@ func (d *Dir) begin(r *file) error {
 		r.damaged = true
 		return nil
 	}
-	r.at = int64(fileHead)
+	r.at = int64(fileHeaderSize)
 	kind, next, err := r.reader.read(r.at)
 	if err != nil || kind != kindOwner {
-		return nil // the caller meets it again, and notes the damage
+		return nil // the caller reads this record again, and handles any damage
 	}
-	owner := fields{rest: r.body}
+	owner := decoder{rest: r.body}
 	cluster, id := owner.text(), owner.text()
 	if !owner.bad && (cluster != d.config.Cluster || id != d.config.ID) {
 		return &ForeignError{Path: r.f.Name(), Cluster: cluster, ID: id}
@@ -84,8 +84,9 @@ func (d *Dir) begin(r *file) error {
 	return nil
 }
 
-// check returns an error if a file must not be replaced.
-func (d *Dir) check(name string) error {
+// checkHeader returns an error if a file must not be written: it is unreadable, belongs to another node, or has a newer format.
+// A missing file is fine.
+func (d *Dir) checkHeader(name string) error {
 	f, err := d.read(name)
 	if err != nil {
 		return ignoreMissing(err)
@@ -93,7 +94,7 @@ func (d *Dir) check(name string) error {
 	return f.Close()
 }
 
-// A writer writes the records of a new file.
+// A writer writes records to a file, through a buffer.
 type writer struct {
 	*bufio.Writer
 	record []byte
@@ -117,9 +118,9 @@ func (w *writer) addEntries(records [][]byte) error {
 	return nil
 }
 
-// extend writes records to the end of a file, and returns its size. If that fails, it cuts the file back to what it was. If even
-// that fails, a reader passes over what is left there.
-func (d *Dir) extend(name string, write func(*writer) error) (size int64, err error) {
+// appendToFile appends records to a file, syncs it, and returns its size. On failure it truncates the file to its former size.
+// If that fails too, readers skip the partial record.
+func (d *Dir) appendToFile(name string, write func(*writer) error) (size int64, err error) {
 	f, err := os.OpenFile(d.path(name), os.O_WRONLY, 0)
 	if err != nil {
 		return 0, err
@@ -138,21 +139,21 @@ func (d *Dir) extend(name string, write func(*writer) error) (size int64, err er
 	return f.Seek(0, io.SeekCurrent)
 }
 
-// replace writes a new file beside the old one, and puts it in its place once it is on disk.
+// replace replaces a file atomically: it writes a temporary file, syncs it and renames it.
 func (d *Dir) replace(name string, write func(*writer) error) error {
-	if err := d.check(name); err != nil {
+	if err := d.checkHeader(name); err != nil {
 		return err
 	}
 	path := d.path(name)
-	f, err := os.OpenFile(path+unfinished, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	f, err := os.OpenFile(path+tempSuffix, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
-	return d.putInPlace(f, path, d.fill(f, write))
+	return d.commitFile(f, path, d.writeAndSync(f, write))
 }
 
-// putInPlace closes a new file and renames it to path. If writing it has failed with err, it removes the file instead.
-func (d *Dir) putInPlace(f *os.File, path string, err error) error {
+// commitFile closes a new file and renames it to path. If writing it has failed with err, it removes the file instead.
+func (d *Dir) commitFile(f *os.File, path string, err error) error {
 	if err = errors.Join(err, f.Close()); err == nil {
 		err = os.Rename(f.Name(), path)
 	}
@@ -164,9 +165,9 @@ func (d *Dir) putInPlace(f *os.File, path string, err error) error {
 
 func (d *Dir) ownerRecord() []byte { return appendText(appendText(nil, d.config.Cluster), d.config.ID) }
 
-func (d *Dir) fill(f *os.File, write func(*writer) error) error {
+func (d *Dir) writeAndSync(f *os.File, write func(*writer) error) error {
 	w := &writer{Writer: bufio.NewWriterSize(f, 256<<10)}
-	if _, err := w.Write(appendFileHead(nil)); err != nil {
+	if _, err := w.Write(appendFileHeader(nil)); err != nil {
 		return err
 	}
 	if err := w.add(kindOwner, d.ownerRecord()); err != nil {
@@ -181,14 +182,14 @@ func (d *Dir) fill(f *os.File, write func(*writer) error) error {
 	return d.config.Sync(f)
 }
 
-// setAside gives a damaged file a second name, under which it stays. The first name goes on to lead to it
-// until the file is replaced, so that what can be read of it survives a crash.
-func (d *Dir) setAside(name string) error {
+// preserveDamaged keeps a damaged file for the operator, as a hard link named NAME.damaged-TIME. The original name stays until
+// the file is replaced, so that its readable records survive another crash.
+func (d *Dir) preserveDamaged(name string) error {
 	path := d.path(name)
 	aside := path + ".damaged-" + d.timestamp()
-	if again := d.asideAlready(path); again != "" {
+	if again := d.preservedName(path); again != "" {
 		aside = again
-	} else if os.Link(path, aside) != nil { // some file systems have no second names
+	} else if os.Link(path, aside) != nil { // some file systems have no hard links
 		if err := copyFile(path, aside); err != nil {
 			return fmt.Errorf("set a damaged file aside: %w", err)
 		}
@@ -212,13 +213,13 @@ func copyFile(from, to string) error {
 	return nil
 }
 
-// asideAlready returns the second name of a file that was set aside and not replaced since then.
-func (d *Dir) asideAlready(path string) string {
+// preservedName returns the hard link that preserveDamaged has already made for a file, or "".
+func (d *Dir) preservedName(path string) string {
 	file, err := os.Stat(path)
 	if err != nil {
 		return ""
 	}
-	names, _ := filepath.Glob(path + ".damaged-*") // the path may have signs of a pattern: then none is found
+	names, _ := filepath.Glob(path + ".damaged-*") // may find nothing if the path contains glob characters
 	for _, name := range names {
 		if other, err := os.Stat(name); err == nil && os.SameFile(file, other) {
 			return name

@@ -11,8 +11,8 @@ import (
 	"github.com/tokenring/tokenring/ring"
 )
 
-// FuzzReadBuckets reads any bytes as a file of buckets, and as the body of a record whose checks are right.
-// What is read must make sense, and stay the same when it is written and read again.
+// FuzzReadBuckets reads arbitrary bytes as a snapshot, and as the body of a record with valid checksums. The result must be
+// valid, and survive a round trip.
 func FuzzReadBuckets(f *testing.F) {
 	d := open(f, newMachine().config(f.TempDir()))
 	parts := partitions(f, 4)
@@ -23,12 +23,12 @@ func FuzzReadBuckets(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Add(file)
-	f.Add(file[fileHead:])
+	f.Add(file[fileHeaderSize:])
 	for _, p := range parts {
 		f.Add(newEncoder().partition(p, time.Second))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		s := snapshot{now: newMachine().Clock, each: func(p *Partition) { checkPartition(t, p) }}
+		s := replayState{now: newMachine().Clock, each: func(p *Partition) { checkPartition(t, p) }}
 		r := reader{file: bytes.NewReader(b), size: int64(len(b))}
 		if err := r.all(s.record); err != nil {
 			t.Fatal(err)

@@ -5,8 +5,9 @@ import (
 	"fmt"
 )
 
-// An identity tells the lock file from a copy of it, and so a directory from a restored backup. It is recorded in that file, behind
-// the mark. It has neither the change time, which chown alters, nor the device number, which a reboot may alter.
+// An identity distinguishes the lock file from a copy of it, which is how a restored backup is detected. It is stored in the
+// lock file, after the watermark. It includes neither the ctime, which chown changes, nor the device number, which a reboot may
+// change.
 type identity struct {
 	birth uint64 // Unix nanoseconds; 0 if the system or the file system does not record it
 	inode uint64 // or the result of Config.Identity
@@ -28,7 +29,7 @@ func (i identity) append(b []byte) []byte {
 	return binary.LittleEndian.AppendUint64(b, i.inode)
 }
 
-// identify returns the identity that the lock file has.
+// identify asks the file system for the actual identity of the lock file.
 func (d *Dir) identify() identity {
 	if d.config.Identity != nil {
 		return identity{inode: d.config.Identity(d.lock)}
@@ -36,10 +37,10 @@ func (d *Dir) identify() identity {
 	return identity{birth: birthTime(d.lock), inode: inode(d.lock)}
 }
 
-// readIdentity returns the identity that the lock file records. Releases up to 72a1f5d record none.
+// readIdentity returns the identity that the lock file records. Releases up to v0.4.0 record none.
 func (d *Dir) readIdentity() (identity, bool) {
 	var b [identitySize]byte
-	if _, err := d.lock.ReadAt(b[:], markSize); err != nil {
+	if _, err := d.lock.ReadAt(b[:], watermarkSize); err != nil {
 		return identity{}, false
 	}
 	return identity{birth: binary.LittleEndian.Uint64(b[:]), inode: binary.LittleEndian.Uint64(b[8:])}, true
@@ -51,19 +52,20 @@ func (d *Dir) isCopy() bool {
 	return ok && !recorded.matches(d.identity)
 }
 
-// adopt records the identity of the lock file, once in a run. Call it only when a batch or a snapshot of this run is on disk: its
-// note then says whether the directory was a copy. Concurrent calls write the same bytes.
-func (d *Dir) adopt() error {
-	if d.adopted.Load() {
+// recordIdentity writes the lock file's identity into it, once per Open. That erases the evidence that the directory was a
+// copy, so call it only after a batch or a snapshot, whose notes record that fact, is on disk. Concurrent calls write the same
+// bytes.
+func (d *Dir) recordIdentity() error {
+	if d.identityRecorded.Load() {
 		return nil
 	}
-	_, err := d.lock.WriteAt(d.identity.append(nil), markSize)
+	_, err := d.lock.WriteAt(d.identity.append(nil), watermarkSize)
 	if err == nil {
 		err = d.config.Sync(d.lock)
 	}
 	if err != nil {
 		return fmt.Errorf("record the identity of the directory: %w", err)
 	}
-	d.adopted.Store(true)
+	d.identityRecorded.Store(true)
 	return nil
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// moveToCopy goes on in a copy of the directory.
+// moveToCopy continues the test in a copy of the directory.
 func (l *logged) moveToCopy() {
 	l.must(l.Close())
 	c := l.config
@@ -32,7 +32,7 @@ func TestCopiedDirectory(t *testing.T) {
 	}{
 		"a copy":                    {(*logged).moveToCopy, "abc [b c] outdated"},
 		"a copy without the lock":   {func(l *logged) { l.must(os.Remove(l.path("lock"))) }, "abc [b c] outdated"},
-		"a lock of 72a1f5d":         {func(l *logged) { l.must(l.lock.Truncate(markSize)); l.moveToCopy() }, "abc [b c] whole"},
+		"a lock of v0.4.0":          {func(l *logged) { l.must(l.lock.Truncate(watermarkSize)); l.moveToCopy() }, "abc [b c] whole"},
 		"a copy after a stop":       {func(l *logged) { stop(l); l.moveToCopy() }, "z [] outdated"},
 		"a stop in a copy":          {func(l *logged) { stop(l); l.moveToCopy(); stop(l) }, "z [] whole"},
 		"a release without a mark":  {func(l *logged) { stop(l); l.must(l.lock.Truncate(0)); l.moveToCopy() }, "z [] whole"},

@@ -13,7 +13,7 @@ import (
 
 // Flags that say which fields of a bucket's ledger follow.
 const (
-	hasWriter = 1 << iota // otherwise it is that of the bucket before
+	hasWriter = 1 << iota // if unset, the bucket has the same writer as the previous one
 	hasWritten
 	hasLedger
 	hasBilling
@@ -24,7 +24,7 @@ const (
 	isPaused // older releases ignore it, and read the pause as a lockout
 )
 
-// A ledgerEncoder writes the ledgers of one list of buckets.
+// A ledgerEncoder encodes the ledgers and the other optional fields of a list of buckets.
 type ledgerEncoder struct {
 	body   []byte
 	writer bucket.Writer
@@ -73,38 +73,38 @@ func (e *ledgerEncoder) bucket(st *bucket.State) {
 }
 
 // ledgers reads what a ledgerEncoder has written for these buckets.
-func (f *fields) ledgers(states []bucket.State) {
+func (d *decoder) ledgers(states []bucket.State) {
 	var writer bucket.Writer
 	for i := range states {
-		st, flags := &states[i], f.number()
+		st, flags := &states[i], d.uvarint()
 		if flags&hasWriter != 0 {
-			writer = bucket.Writer(f.number())
+			writer = bucket.Writer(d.uvarint())
 		}
 		st.Writer = writer
 		if flags&hasWritten != 0 {
-			st.Written = int64(f.number())
+			st.Written = int64(d.uvarint())
 		}
 		if flags&hasLedger != 0 {
-			st.Ledger = bucket.Ledger(f.text())
+			st.Ledger = bucket.Ledger(d.text())
 		}
 		var err error
 		if flags&hasBilling != 0 {
-			st.Limit, err = st.Limit.WithBilling(bucket.Billing{AnchorDay: int(f.signed()), Keep: time.Duration(f.signed())})
+			st.Limit, err = st.Limit.WithBilling(bucket.Billing{AnchorDay: int(d.nonNegative()), Keep: time.Duration(d.nonNegative())})
 		}
 		if flags&hasHistory != 0 {
-			st.History = bucket.History(f.text())
+			st.History = bucket.History(d.text())
 		}
 		if flags&hasOptions != 0 {
-			if o := (bucket.Options{MaxWait: time.Duration(f.signed()), Lockout: time.Duration(f.signed())}); err == nil {
+			if o := (bucket.Options{MaxWait: time.Duration(d.nonNegative()), Lockout: time.Duration(d.nonNegative())}); err == nil {
 				st.Limit, err = st.Limit.WithOptions(o)
 			}
 		}
 		if flags&hasLock != 0 {
-			st.Lock = bucket.Lock{At: f.signed(), Until: f.signed(), Lifted: flags&isLifted != 0, Paused: flags&isPaused != 0}
+			st.Lock = bucket.Lock{At: d.nonNegative(), Until: d.nonNegative(), Lifted: flags&isLifted != 0, Paused: flags&isPaused != 0}
 		}
 		fitsLimit := st.Gone || (err == nil && st.History.Valid(st.Limit))
 		if !fitsLimit || !st.Ledger.Valid() || !st.Lock.Valid() {
-			f.fail()
+			d.fail()
 		}
 	}
 }

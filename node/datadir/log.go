@@ -8,22 +8,21 @@ import (
 	"os"
 )
 
-// A Log is a file of records that only grows until it is replaced. Its methods may be called concurrently.
+// A Log is an append-only file of records, which can also be replaced as a whole. Its methods may be called concurrently.
 type Log struct {
 	dir  *Dir
 	name string
 }
 
-// Log returns the log with a name, such as "edits". The name has no dot. A new log has no file until
-// something is written to it.
+// Log opens the log with a name such as "edits", which must not contain a dot. The file is created by the first write.
 //
-// A record that was cut off when the power failed is dropped: Append has not returned for it. If anything
-// else is damaged, the log says so, and goes on with the records that can be read.
+// A last record that a power loss has torn is dropped, since Append never confirmed it. Other damage causes a warning, and the
+// readable records are kept.
 func (d *Dir) Log(name string) (*Log, error) {
 	l := &Log{d, name}
-	err := l.describe("open", d.logs.read(l.mend))
+	err := l.wrapError("open", d.logs.read(l.repair))
 	var newer *NewerError
-	if err != nil && !errors.As(err, &newer) { // each method returns that one
+	if err != nil && !errors.As(err, &newer) { // the methods of the Log return a NewerError instead
 		return nil, err
 	}
 	return l, nil
@@ -35,17 +34,17 @@ func (l *Log) Read() (records [][]byte, err error) {
 		records, _, err = l.read()
 		return err
 	})
-	return records, l.describe("read", err)
+	return records, l.wrapError("read", err)
 }
 
-// Append adds records, which are on disk when it returns. After an error the log is as it was. If the power
-// fails meanwhile, the first ones of several records may stay.
+// Append appends records and syncs them. After an error the log is unchanged. A power loss during the call may leave a prefix
+// of the records.
 func (l *Log) Append(records ...[]byte) error {
-	return l.describe("write", l.dir.logs.run(func() error {
-		if err := l.dir.check(l.name); err != nil {
+	return l.wrapError("write", l.dir.logs.run(func() error {
+		if err := l.dir.checkHeader(l.name); err != nil {
 			return err
 		}
-		_, err := l.dir.extend(l.name, func(w *writer) error { return w.addEntries(records) })
+		_, err := l.dir.appendToFile(l.name, func(w *writer) error { return w.addEntries(records) })
 		if errors.Is(err, fs.ErrNotExist) {
 			return l.replace(records)
 		}
@@ -56,7 +55,7 @@ func (l *Log) Append(records ...[]byte) error {
 // Replace replaces all records at once. After an error, or if the power fails, the log has the old ones or
 // the new ones.
 func (l *Log) Replace(records [][]byte) error {
-	return l.describe("write", l.dir.logs.run(func() error { return l.replace(records) }))
+	return l.wrapError("write", l.dir.logs.run(func() error { return l.replace(records) }))
 }
 
 // Size returns how many bytes the file has, or 0 if there is none.
@@ -70,8 +69,8 @@ func (l *Log) Size() int64 {
 
 func (l *Log) path() string { return l.dir.path(l.name) }
 
-// describe adds to an error what was tried.
-func (l *Log) describe(what string, err error) error {
+// wrapError adds the operation and the name of the log to an error, if there is one.
+func (l *Log) wrapError(what string, err error) error {
 	if err != nil {
 		return fmt.Errorf("%s the %s: %w", what, l.name, err)
 	}
@@ -82,7 +81,7 @@ func (l *Log) replace(records [][]byte) error {
 	return l.dir.replace(l.name, func(w *writer) error { return w.addEntries(records) })
 }
 
-// read returns all whole records, and how the file ended.
+// read returns all intact records, and the reader, whose fields show whether the file is damaged or truncated.
 func (l *Log) read() ([][]byte, *reader, error) {
 	f, err := l.dir.read(l.name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -96,7 +95,7 @@ func (l *Log) read() ([][]byte, *reader, error) {
 	return records, &f.reader, err
 }
 
-// entries reads the whole records of a log. A last one that is cut off is no damage.
+// entries reads the intact records of a log. A torn last record does not count as damage.
 func (r *reader) entries() (records [][]byte, err error) {
 	err = r.all(func(kind byte, body []byte) {
 		if kind == kindEntry {
@@ -105,20 +104,20 @@ func (r *reader) entries() (records [][]byte, err error) {
 	})
 	if err == nil && r.at < r.size {
 		var cut bool
-		cut, err = r.cutOff()
+		cut, err = r.hasTornTail()
 		r.damaged = r.damaged || !cut
 	}
 	return records, err
 }
 
-// mend makes all records of the file whole, since later ones are written behind them.
-func (l *Log) mend() error {
+// repair removes damaged and torn records from the file, so that new records can be appended.
+func (l *Log) repair() error {
 	records, r, err := l.read()
 	switch {
 	case err != nil:
 		return err
 	case r.damaged:
-		if err := l.dir.setAside(l.name); err != nil {
+		if err := l.dir.preserveDamaged(l.name); err != nil {
 			return err
 		}
 		return l.replace(records)

@@ -66,7 +66,7 @@ func TestLogGrowsAndIsReplaced(t *testing.T) {
 	checkLog(t, l, large, "four")
 }
 
-// Nobody who edits a limit waits until a million buckets are written.
+// Writing a large snapshot does not block an edit of a limit.
 func TestLogGrowsWhileBucketsAreWritten(t *testing.T) {
 	d := open(t, newMachine().config(t.TempDir()))
 	l := openLog(t, d)

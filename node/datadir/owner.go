@@ -15,12 +15,12 @@ type Owner struct{ Cluster, ID string }
 // directory, the error matches [fs.ErrNotExist].
 func OwnerOf(path string) (Owner, error) {
 	nobody := &Dir{config: Config{Path: path}}
-	names, err := nobody.unnumbered()
+	names, err := nobody.snapshotAndLogNames()
 	if err != nil {
 		return Owner{}, err
 	}
 	for _, name := range names {
-		err := nobody.check(name)
+		err := nobody.checkHeader(name)
 		if foreign, ok := errors.AsType[*ForeignError](err); ok {
 			return Owner{foreign.Cluster, foreign.ID}, nil
 		} else if errors.Is(err, fs.ErrPermission) {
@@ -30,8 +30,8 @@ func OwnerOf(path string) (Owner, error) {
 	return Owner{}, fmt.Errorf("find a file that a node has written in %s: %w", path, fs.ErrNotExist)
 }
 
-// unnumbered returns the files that may be the snapshot or a log. It follows symbolic links, as a node does.
-func (d *Dir) unnumbered() (names []string, err error) {
+// snapshotAndLogNames returns the files that may be the snapshot or a log. It follows symbolic links, as a node does.
+func (d *Dir) snapshotAndLogNames() (names []string, err error) {
 	files, err := os.ReadDir(d.config.Path)
 	for _, f := range files {
 		if info, err := os.Stat(d.path(f.Name())); err == nil && info.Mode().IsRegular() && !strings.Contains(f.Name(), ".") {

@@ -10,54 +10,59 @@ import (
 	"github.com/tokenring/tokenring/ring"
 )
 
-// A Partition is what a node has of one partition of all keys.
+// A Partition is a node's stored state for one partition (shard) of the key space.
 type Partition struct {
 	Number  int
-	Last    ownership.Epoch   // the newest epoch that the node has heard of
-	Version ownership.Version // how much the buckets have; the zero Version if there are none
+	Last    ownership.Epoch   // the newest ownership epoch that the node knows of
+	Version ownership.Version // how up to date the buckets are; the zero Version if there are none
 	Buckets []bucket.State
 	Age     time.Duration // how long ago it was written; only ReadBuckets sets it
 	Saved   int64         // when it was written, by the clock of Head.Now; only ReadBuckets sets it
-	Changes bool          // it is from the log, and has to be merged with what came before
+	Changes bool          // it is from the change log, and must be merged into the partition's earlier records
 }
 
-// A rule is a limit as a bucket refers to it.
+// A rule is a limit with its name and version. A partition record lists each rule once, and buckets refer to it by index.
 type rule struct {
 	name    string
 	limit   bucket.Limit
 	version uint64
 }
 
-// An encoder writes the bodies of partitions. It is used again for each of them, and so is its memory.
+// An encoder encodes the bodies of partition records, and reuses its buffers between them.
 type encoder struct {
-	body, rules, buckets  []byte
-	known                 map[rule]uint64 // positions of the rules in the table
-	last                  rule            // of the previous bucket; most have the same as the one before
-	at                    uint64          // position of last
-	others                otherEncoder
-	ledgers, otherLedgers ledgerEncoder
-	tiers                 tiersEncoder
+	body, rules, buckets    []byte
+	known                   map[rule]uint64 // positions of the rules in the table
+	last                    rule            // of the previous bucket; most have the same as the one before
+	at                      uint64          // position of last
+	nonRates                nonRateEncoder
+	ledgers, nonRateLedgers ledgerEncoder
+	tiers                   tiersEncoder
 }
 
 func newEncoder() *encoder {
-	return &encoder{known: map[rule]uint64{}, others: otherEncoder{known: map[rule]uint64{}}, tiers: tiersEncoder{known: map[bucket.Tiers]uint64{}}}
+	return &encoder{
+		known:    map[rule]uint64{},
+		nonRates: nonRateEncoder{known: map[rule]uint64{}},
+		tiers:    tiersEncoder{known: map[bucket.Tiers]uint64{}},
+	}
 }
 
-// partition returns the body of a partition whose buckets are as they were some time after the head's.
+// partition encodes p. After is the time between the preceding time record and the capture of p's buckets. The result is valid
+// until the next call.
 func (e *encoder) partition(p *Partition, after time.Duration) []byte {
 	e.rules, e.buckets = e.rules[:0], e.buckets[:0]
 	clear(e.known)
-	e.others.reset()
+	e.nonRates.reset()
 	e.ledgers.reset()
-	e.otherLedgers.reset()
+	e.nonRateLedgers.reset()
 	e.tiers.reset()
 	count := uint64(0)
 	for i := range p.Buckets {
 		switch st := &p.Buckets[i]; {
 		case st.Empty():
 		case st.Limit.IsQuota() || st.Limit.HasLeases():
-			e.others.bucket(st)
-			e.otherLedgers.bucket(st)
+			e.nonRates.bucket(st)
+			e.nonRateLedgers.bucket(st)
 			e.tiers.bucket(st)
 		default:
 			e.bucket(st)
@@ -76,7 +81,7 @@ func (e *encoder) partition(p *Partition, after time.Duration) []byte {
 	b = binary.AppendUvarint(b, uint64(after))
 	b = append(binary.AppendUvarint(b, uint64(len(e.known))), e.rules...)
 	b = append(binary.AppendUvarint(b, count), e.buckets...)
-	e.body = e.tiers.append(append(append(e.others.append(b), e.ledgers.body...), e.otherLedgers.body...))
+	e.body = e.tiers.append(append(append(e.nonRates.append(b), e.ledgers.body...), e.nonRateLedgers.body...))
 	return e.body
 }
 
@@ -115,17 +120,17 @@ func appendEpoch(b []byte, e ownership.Epoch) []byte {
 	return binary.AppendUvarint(binary.AppendUvarint(b, e.Counter), e.Boot)
 }
 
-func (f *fields) epoch() ownership.Epoch {
-	return ownership.Epoch{Counter: f.number(), Boot: f.number()}
+func (d *decoder) epoch() ownership.Epoch {
+	return ownership.Epoch{Counter: d.uvarint(), Boot: d.uvarint()}
 }
 
-// readPartition reads the body of a partition from a file that was begun age ago. It returns nil if the body
-// makes no sense, which no correct program writes.
+// readPartition decodes a partition record, and refills its buckets. Age is the time since the preceding time record. It
+// returns nil if the body is malformed.
 func readPartition(body []byte, age time.Duration) *Partition {
-	f := &fields{rest: body}
-	p := &Partition{Number: int(min(f.signed(), ring.Partitions)), Last: f.epoch()}
-	p.Version = ownership.Version{Complete: f.number() != 0, Epoch: f.epoch(), Seq: f.number()}
-	p.Saved = f.signed() // the caller adds the time of the file
+	f := &decoder{rest: body}
+	p := &Partition{Number: int(min(f.nonNegative(), ring.Partitions)), Last: f.epoch()}
+	p.Version = ownership.Version{Complete: f.uvarint() != 0, Epoch: f.epoch(), Seq: f.uvarint()}
+	p.Saved = f.nonNegative() // the caller adds the time of the file
 	age = max(0, age-time.Duration(p.Saved))
 	rules := make([]rule, f.count(5))
 	for i := range rules {
@@ -135,7 +140,7 @@ func readPartition(body []byte, age time.Duration) *Partition {
 	for i := range p.Buckets {
 		p.Buckets[i] = f.bucket(rules)
 	}
-	others := f.others()
+	others := f.nonRateBuckets()
 	if len(f.rest) > 0 { // not in files of earlier releases
 		f.ledgers(p.Buckets)
 		f.ledgers(others)
@@ -145,7 +150,7 @@ func readPartition(body []byte, age time.Duration) *Partition {
 	}
 	p.Buckets = append(p.Buckets, others...)
 	for i := range p.Buckets {
-		p.Buckets[i] = p.Buckets[i].After(age) // only now, since the depth of a debt depends on the options
+		p.Buckets[i] = p.Buckets[i].After(age) // needs the options from the ledgers, which bound a bucket's debt
 	}
 	// A bucket that is full again needs no memory.
 	p.Buckets = slices.DeleteFunc(p.Buckets, func(st bucket.State) bool { return st.Empty() })
@@ -155,26 +160,26 @@ func readPartition(body []byte, age time.Duration) *Partition {
 	return p
 }
 
-func (f *fields) rule() rule {
-	name := f.text()
-	tokens := f.signed()
-	per := f.signed()
-	burst := f.signed()
+func (d *decoder) rule() rule {
+	name := d.text()
+	tokens := d.nonNegative()
+	per := d.nonNegative()
+	burst := d.nonNegative()
 	l, err := bucket.NewLimit(tokens, time.Duration(per), burst)
 	if err != nil {
-		f.fail()
+		d.fail()
 	}
-	return rule{name, l, f.number()}
+	return rule{name, l, d.uvarint()}
 }
 
-func (f *fields) bucket(rules []rule) bucket.State {
-	by, key := f.number(), f.text()
-	st := bucket.State{Key: key, Deficit: f.signed()}
+func (d *decoder) bucket(rules []rule) bucket.State {
+	by, key := d.uvarint(), d.text()
+	st := bucket.State{Key: key, Deficit: d.nonNegative()}
 	if by%2 == 1 {
-		st.Common = f.signed()
+		st.Common = d.nonNegative()
 	}
 	if by/2 >= uint64(len(rules)) || len(key) > bucket.MaxKeyBytes || st.Common > st.Deficit {
-		f.fail()
+		d.fail()
 		return bucket.State{}
 	}
 	r := rules[by/2]

@@ -6,29 +6,29 @@ import (
 	"io"
 )
 
-// A reader reads the records of a file, and passes over what is damaged.
+// A reader reads the records of a file, and skips damaged ones.
 type reader struct {
 	file    io.ReaderAt
 	size    int64 // of the file
-	at      int64 // where the last whole record ended
+	at      int64 // offset after the last intact record
 	damaged bool  // something before at could not be read
 	body    []byte
 }
 
 var (
-	errDamaged = errors.New("the record is damaged")
-	errCut     = errors.New("the file ends before the record does")
+	errDamaged   = errors.New("the record is damaged")
+	errTruncated = errors.New("the file ends before the record does")
 )
 
-// next returns the next whole record, or io.EOF. The body is valid until the next call.
+// next returns the next intact record, or io.EOF. The body is valid until the next call.
 func (r *reader) next() (kind byte, body []byte, err error) {
 	if r.at == r.size {
 		return 0, nil, io.EOF
 	}
 	kind, next, err := r.read(r.at)
-	if errors.Is(err, errDamaged) || errors.Is(err, errCut) {
+	if errors.Is(err, errDamaged) || errors.Is(err, errTruncated) {
 		var from int64
-		if from, err = r.search(next); err != nil {
+		if from, err = r.resync(next); err != nil {
 			return 0, nil, err
 		}
 		r.damaged = true
@@ -41,7 +41,7 @@ func (r *reader) next() (kind byte, body []byte, err error) {
 	return kind, r.body, nil
 }
 
-// all calls each for every whole record that is left. The body is valid during the call.
+// all calls each for every intact record that is left. The body is valid during the call.
 func (r *reader) all(each func(kind byte, body []byte)) error {
 	for {
 		kind, body, err := r.next()
@@ -55,41 +55,41 @@ func (r *reader) all(each func(kind byte, body []byte)) error {
 	}
 }
 
-// read reads the record at a position into r.body, and returns where the next one begins. If only the body is
-// damaged, it returns that with errDamaged, otherwise 0.
+// read reads the record at an offset into r.body, and returns the offset of the next one. After an error that offset is 0,
+// unless only the body is damaged.
 func (r *reader) read(at int64) (kind byte, next int64, err error) {
-	if r.size-at < recordTop {
-		return 0, 0, errCut
+	if r.size-at < recordHeaderSize {
+		return 0, 0, errTruncated
 	}
-	var top [recordTop]byte
-	if _, err := r.file.ReadAt(top[:], at); err != nil {
+	var header [recordHeaderSize]byte
+	if _, err := r.file.ReadAt(header[:], at); err != nil {
 		return 0, 0, err
 	}
-	if !sumFits(top[:]) {
+	if !checksumMatches(header[:]) {
 		return 0, 0, errDamaged
 	}
-	length := int64(binary.LittleEndian.Uint32(top[1:]))
-	next = at + recordTop + length + sumSize
+	length := int64(binary.LittleEndian.Uint32(header[1:]))
+	next = at + recordHeaderSize + length + checksumSize
 	if next > r.size {
-		return 0, 0, errCut
+		return 0, 0, errTruncated
 	}
-	if int64(cap(r.body)) < length+sumSize {
-		r.body = make([]byte, length+sumSize)
+	if int64(cap(r.body)) < length+checksumSize {
+		r.body = make([]byte, length+checksumSize)
 	}
-	r.body = r.body[:length+sumSize]
-	if _, err := r.file.ReadAt(r.body, at+recordTop); err != nil {
+	r.body = r.body[:length+checksumSize]
+	if _, err := r.file.ReadAt(r.body, at+recordHeaderSize); err != nil {
 		return 0, 0, err
 	}
-	if !sumFits(r.body) {
+	if !checksumMatches(r.body) {
 		return 0, next, errDamaged
 	}
 	r.body = r.body[:length]
-	return top[0], next, nil
+	return header[0], next, nil
 }
 
-// search returns where the next whole record behind r.at begins, or io.EOF. It tries the given position
-// first, where one begins unless bytes are missing.
-func (r *reader) search(first int64) (int64, error) {
+// resync returns the offset of the next intact record after r.at, or io.EOF. Before it scans, it tries first: the end of the
+// damaged record according to its header, or 0 if unknown.
+func (r *reader) resync(first int64) (int64, error) {
 	if first == r.size {
 		return 0, io.EOF
 	}
@@ -99,13 +99,13 @@ func (r *reader) search(first int64) (int64, error) {
 		}
 	}
 	window := make([]byte, 64<<10)
-	for from := r.at + 1; from+recordTop <= r.size; from += int64(len(window) - recordTop + 1) {
+	for from := r.at + 1; from+recordHeaderSize <= r.size; from += int64(len(window) - recordHeaderSize + 1) {
 		n, err := r.file.ReadAt(window[:min(int64(len(window)), r.size-from)], from)
 		if err != nil {
 			return 0, err
 		}
-		for i := 0; i+recordTop <= n; i++ {
-			if !sumFits(window[i : i+recordTop]) {
+		for i := 0; i+recordHeaderSize <= n; i++ {
+			if !checksumMatches(window[i : i+recordHeaderSize]) {
 				continue
 			}
 			if _, _, err := r.read(from + int64(i)); err == nil {
@@ -116,18 +116,17 @@ func (r *reader) search(first int64) (int64, error) {
 	return 0, io.EOF
 }
 
-// cutOff reports whether what follows the last whole record is a record that was being written when the power
-// failed. The file then ends within it. Or the file has its new length already, but zeros in place of the
-// end.
-func (r *reader) cutOff() (bool, error) {
+// hasTornTail reports whether the bytes after the last intact record look like a write that a power loss interrupted: the file
+// ends inside a record, or it has its new length but ends in zeros.
+func (r *reader) hasTornTail() (bool, error) {
 	_, _, err := r.read(r.at)
-	if errors.Is(err, errCut) {
+	if errors.Is(err, errTruncated) {
 		return true, nil
 	}
 	if !errors.Is(err, errDamaged) {
 		return false, err
 	}
-	var end [sumSize]byte
-	_, err = r.file.ReadAt(end[:], r.size-sumSize)
-	return end == [sumSize]byte{}, err
+	var end [checksumSize]byte
+	_, err = r.file.ReadAt(end[:], r.size-checksumSize)
+	return end == [checksumSize]byte{}, err
 }

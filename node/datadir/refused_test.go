@@ -15,7 +15,7 @@ func TestDirectoryOfAnotherProcess(t *testing.T) {
 	c := newMachine().config(t.TempDir())
 	d := open(t, c)
 	write(t, d, partitions(t, 3))
-	if _, err := Open(c); !errors.Is(err, errUsed) || !strings.Contains(err.Error(), c.Path) {
+	if _, err := Open(c); !errors.Is(err, errInUse) || !strings.Contains(err.Error(), c.Path) {
 		t.Errorf("opened twice: %v", err)
 	}
 	for range 2 {
@@ -77,7 +77,7 @@ func TestDirectoryThatCannotBeWritten(t *testing.T) {
 	})
 }
 
-// Files that were copied from another node end the start, and stay as they are.
+// Files that were copied from another node make Open fail, and stay unchanged.
 func TestFilesOfAnotherNode(t *testing.T) {
 	for name, fill := range map[string]func(*Dir){
 		"buckets": func(d *Dir) { write(t, d, partitions(t, 3)) },
@@ -104,11 +104,11 @@ func TestFilesOfAnotherNode(t *testing.T) {
 	}
 }
 
-// After a step back to this release, the files of the later one stay as they are.
+// After a rollback to this release, the files of the later one stay unchanged.
 func TestNewerFormat(t *testing.T) {
 	c := newMachine().config(t.TempDir())
 	newer := binary.LittleEndian.AppendUint32([]byte(magic), format+1)
-	newer = append(appendSum(newer, 0), "what nobody knows yet"...)
+	newer = append(appendChecksum(newer, 0), "what nobody knows yet"...)
 	for _, name := range []string{"buckets", "edits"} {
 		if err := os.WriteFile(filepath.Join(c.Path, name), newer, 0o600); err != nil {
 			t.Fatal(err)

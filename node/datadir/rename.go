@@ -8,8 +8,8 @@ import (
 	"os"
 )
 
-// Rename gives the directory at a path to a node with other names, and returns the former owner. An empty field of to keeps its
-// value. Rename returns an error if a node uses the directory.
+// Rename changes the cluster name and the node id that the directory at path belongs to, and returns the former owner. An empty
+// field of to keeps its value. Rename returns an error if a node uses the directory.
 //
 // It replaces the owner record of one file after another, and changes nothing else. If it is interrupted, no node can use the
 // directory until Rename has been repeated.
@@ -52,7 +52,7 @@ func (d *Dir) lockForRename() error {
 	if err != nil {
 		return err
 	}
-	if err := lock(f); errors.Is(err, errUsed) {
+	if err := lock(f); errors.Is(err, errInUse) {
 		return errors.Join(errors.New("a running node uses this directory: stop it first"), f.Close())
 	} else if err != nil {
 		return errors.Join(err, f.Close())
@@ -61,8 +61,8 @@ func (d *Dir) lockForRename() error {
 	return nil
 }
 
-// foreignFiles returns the files that have yet to be renamed, and their owner. Segments come first: Open checks only the other
-// files, and has to refuse the new names until the end.
+// foreignFiles returns the files that still have the old owner, and that owner. Segments come first, because Open checks only
+// the other files, and must keep failing until the rename is complete.
 func (d *Dir) foreignFiles() (names []string, owner Owner, err error) {
 	segments, err := d.segments()
 	if err != nil {
@@ -72,12 +72,12 @@ func (d *Dir) foreignFiles() (names []string, owner Owner, err error) {
 	for _, n := range segments {
 		all = append(all, segmentName(n))
 	}
-	others, err := d.unnumbered()
+	others, err := d.snapshotAndLogNames()
 	if err != nil {
 		return nil, Owner{}, err
 	}
 	for _, name := range append(all, others...) {
-		err := d.check(name)
+		err := d.checkHeader(name)
 		foreign, ok := errors.AsType[*ForeignError](err)
 		switch {
 		case err == nil:
@@ -93,36 +93,36 @@ func (d *Dir) foreignFiles() (names []string, owner Owner, err error) {
 	return names, owner, nil
 }
 
-// renameFile replaces the owner record of one file. That moves the later records, and with them the size in the mark. A mark that
-// is too low is still true, so it is lowered before and raised after.
+// renameFile replaces the owner record of one file. That can change its size, so the watermark has to follow. To remain a lower
+// bound after a crash, the watermark is lowered before a file shrinks, and raised after it grows.
 func (d *Dir) renameFile(name string, from Owner) error {
 	old, err := (&Dir{config: Config{Path: d.config.Path, Cluster: from.Cluster, ID: from.ID}}).read(name)
 	if err != nil {
 		return err
 	}
 	defer old.Close()
-	head := appendRecord(appendFileHead(nil), kindOwner, d.ownerRecord())
+	head := appendRecord(appendFileHeader(nil), kindOwner, d.ownerRecord())
 	growth := int64(len(head)) - old.at
-	if err := d.shiftMark(name, min(growth, 0)); err != nil {
+	if err := d.shiftWatermark(name, min(growth, 0)); err != nil {
 		return err
 	}
-	if err := d.replaceHead(name, head, old); err != nil {
+	if err := d.replaceHeader(name, head, old); err != nil {
 		return err
 	}
-	return d.shiftMark(name, max(growth, 0))
+	return d.shiftWatermark(name, max(growth, 0))
 }
 
-// replaceHead replaces a file with head and the unread part of old. Damage in that part stays as it is.
-func (d *Dir) replaceHead(name string, head []byte, old *file) error {
+// replaceHeader replaces a file with head and the unread part of old. Damage in that part stays as it is.
+func (d *Dir) replaceHeader(name string, head []byte, old *file) error {
 	info, err := old.f.Stat()
 	if err != nil {
 		return err
 	}
 	path := d.path(name)
-	if err := ignoreMissing(os.Remove(path + unfinished)); err != nil {
+	if err := ignoreMissing(os.Remove(path + tempSuffix)); err != nil {
 		return err
 	}
-	f, err := createLike(path+unfinished, info, info.Mode().Perm())
+	f, err := createLike(path+tempSuffix, info, info.Mode().Perm())
 	if err != nil {
 		return err
 	}
@@ -130,7 +130,7 @@ func (d *Dir) replaceHead(name string, head []byte, old *file) error {
 	if err == nil {
 		_, err = io.Copy(f, io.NewSectionReader(old.f, old.at, old.size-old.at))
 	}
-	return d.putInPlace(f, path, cmp.Or(err, d.config.Sync(f)))
+	return d.commitFile(f, path, cmp.Or(err, d.config.Sync(f)))
 }
 
 // createLike creates a file that belongs to the user and group of another, so that root may rename the directory of a service.
@@ -145,12 +145,12 @@ func createLike(path string, like os.FileInfo, mode os.FileMode) (*os.File, erro
 	return f, nil
 }
 
-// shiftMark changes the size in the mark by some bytes, if that is the size of this file.
-func (d *Dir) shiftMark(name string, by int64) error {
-	m, marked := d.readMark()
-	if !marked || by == 0 || m.least == 0 || name != segmentName(m.segment) {
+// shiftWatermark adds by to the size in the watermark, if the watermark refers to the named file.
+func (d *Dir) shiftWatermark(name string, by int64) error {
+	m, marked := d.readWatermark()
+	if !marked || by == 0 || m.atLeast == 0 || name != segmentName(m.segment) {
 		return nil
 	}
-	m.least = uint64(max(int64(m.least)+by, 0))
-	return cmp.Or(d.setMark(m), d.config.Sync(d.lock))
+	m.atLeast = uint64(max(int64(m.atLeast)+by, 0))
+	return cmp.Or(d.setWatermark(m), d.config.Sync(d.lock))
 }

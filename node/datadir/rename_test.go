@@ -26,17 +26,17 @@ func TestRenameKeepsEverything(t *testing.T) {
 	edits, err := l.Log("edits")
 	l.must(err, edits.Append([]byte("an edit")))
 	want := l.contents()
-	// With the shorter names, a mark that had stayed would lie beyond the log.
+	// Shorter names shrink the segment, so an unchanged watermark would lie beyond its end.
 	long := Owner{strings.Repeat("c", 60), strings.Repeat("n", 60)}
 	l.rename(long)
 	l.expect("under longer names", want)
 	l.must(l.append("d"), l.append("e"), l.append("f"))
 	want = l.contents()
-	before, _ := l.readMark()
+	before, _ := l.readWatermark()
 	l.rename(Owner{"c", "m"})
 	l.expect("under shorter names", want)
 	l.rename(long)
-	if after, _ := l.readMark(); after != before {
+	if after, _ := l.readWatermark(); after != before {
 		t.Errorf("the mark has moved from %v to %v", before, after)
 	}
 	edits, err = l.Log("edits")

@@ -6,7 +6,7 @@ import (
 )
 
 // readChanges reads the log after the snapshot, and decides whether the directory is damaged or outdated.
-func (d *Dir) readChanges(s *snapshot) error {
+func (d *Dir) readChanges(s *replayState) error {
 	if err := d.setLeftoversAside(s.next); err != nil {
 		return err
 	}
@@ -14,11 +14,11 @@ func (d *Dir) readChanges(s *snapshot) error {
 	if err != nil {
 		return err
 	}
-	m, marked := d.readMark()
+	m, marked := d.readWatermark()
 	if hasHole(all, s.next) || marked && lacksSnapshot(s, all, m) {
 		d.reportDamaged(s, "a file is missing")
 	}
-	if !s.absent && s.next != 0 && lastOf(all) < s.next {
+	if !s.noSnapshot && s.next != 0 && lastOf(all) < s.next {
 		d.changes.expected.Store(s.next)
 		d.reportOutdated(s, "the log is missing")
 	}
@@ -26,28 +26,28 @@ func (d *Dir) readChanges(s *snapshot) error {
 	if lostMark || d.isCopy() { // even after a graceful stop, since the original may have been used again
 		d.reportOutdated(s, "it is a copy, such as a restored backup")
 	}
-	if _, err := os.Stat(d.path(behindName)); err == nil || m == unreached {
+	if _, err := os.Stat(d.path(failureMarkerName)); err == nil || m == maxWatermark {
 		d.reportOutdated(s, "its last write has failed or was late")
 	}
 	if len(all) > 0 {
-		if err := d.mendLastSegment(lastOf(all), m); err != nil {
+		if err := d.repairLastSegment(lastOf(all), m); err != nil {
 			return err
 		}
 	}
 	return d.readSegments(s, all, m)
 }
 
-// readSegments reads the log, and compares it with the mark.
-func (d *Dir) readSegments(s *snapshot, all []uint64, m mark) error {
-	var short bool // the files lack what the mark says was on disk
+// readSegments replays the change log, and reports a loss if it ends before the watermark.
+func (d *Dir) readSegments(s *replayState, all []uint64, m watermark) error {
+	var short bool // the files have less than the watermark promises
 	switch {
 	case m.segment == 0:
-		short = s.ended && s.next == 0 && uint64(s.begun.UnixNano()) < m.least
-	case m != unreached:
+		short = s.ended && s.next == 0 && uint64(s.begun.UnixNano()) < m.atLeast
+	case m != maxWatermark:
 		short = m.segment >= s.next // unless the segment turns out to be long enough
 	}
-	s.changes = true
-	upToMark := 0 // batches
+	s.inChangeLog = true
+	upToMark := 0 // number of batches up to the end of the watermark's segment
 	for _, n := range all {
 		if err := d.readInto(s, segmentName(n)); err != nil {
 			return err
@@ -55,7 +55,7 @@ func (d *Dir) readSegments(s *snapshot, all []uint64, m mark) error {
 		if n <= m.segment {
 			upToMark = s.batches
 		}
-		if n == m.segment && uint64(s.size) >= m.least {
+		if n == m.segment && uint64(s.size) >= m.atLeast {
 			short = false
 		}
 	}
@@ -68,7 +68,7 @@ func (d *Dir) readSegments(s *snapshot, all []uint64, m mark) error {
 	return nil
 }
 
-// hasHole reports whether a segment is missing between the snapshot, which names the next one, and the last segment.
+// hasHole reports whether a segment is missing between next, the first one after the snapshot, and the last one in all.
 func hasHole(all []uint64, next uint64) bool {
 	replaced, _ := slices.BinarySearch(all, next)
 	needed := all[replaced:]
@@ -81,10 +81,11 @@ func hasHole(all []uint64, next uint64) bool {
 	return lastOf(needed)-needed[0] >= uint64(len(needed))
 }
 
-// lacksSnapshot reports whether the mark shows a loss that the numbers of the segments do not. If neither a snapshot nor a segment
-// is left, nothing shows that there was no snapshot.
-func lacksSnapshot(s *snapshot, all []uint64, m mark) bool {
-	if !s.absent || m == unreached {
+// lacksSnapshot reports whether a missing snapshot counts as lost, rather than as never written. It does if the watermark is
+// from a graceful stop, which always writes one. It also does if no segment is left, since only segment 1 could prove that
+// there never was a snapshot. hasHole covers the other cases.
+func lacksSnapshot(s *replayState, all []uint64, m watermark) bool {
+	if !s.noSnapshot || m == maxWatermark {
 		return false
 	}
 	return m.segment == 0 || len(all) == 0
@@ -98,7 +99,7 @@ func lastOf(all []uint64) uint64 {
 	return all[len(all)-1]
 }
 
-func (d *Dir) reportDamaged(s *snapshot, reason string) {
+func (d *Dir) reportDamaged(s *replayState, reason string) {
 	if !s.head.Damaged {
 		d.config.Logger.Warn("the data directory lacks some changes from before the restart, "+
 			"so usage is lost unless another node has it", "reason", reason, "path", d.config.Path)
@@ -106,7 +107,7 @@ func (d *Dir) reportDamaged(s *snapshot, reason string) {
 	s.head.Damaged = true
 }
 
-func (d *Dir) reportOutdated(s *snapshot, reason string) {
+func (d *Dir) reportOutdated(s *replayState, reason string) {
 	if !s.head.Outdated {
 		d.config.Logger.Warn("the data directory may lack the last changes before the restart, "+
 			"so recent usage may be lost unless another node has it", "reason", reason, "path", d.config.Path)

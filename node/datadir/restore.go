@@ -7,37 +7,39 @@ import (
 	"os"
 )
 
-// archived is the identity in the lock file of an archive. No file has it.
-var archived = identity{birth: math.MaxUint64, inode: math.MaxUint64}
+// archiveIdentity is the identity in the lock file of a backup. It matches no real file, so a restored directory counts as a
+// copy.
+var archiveIdentity = identity{birth: math.MaxUint64, inode: math.MaxUint64}
 
-// A span has the numbers of the segments that belong to an archive. Both are 0 after a graceful stop.
-type span struct{ first, last uint64 }
+// A segmentRange is the first and the last segment of a backup. Both are 0 if it was made after a graceful stop.
+type segmentRange struct{ first, last uint64 }
 
-// archivedLock returns the lock file of an archive. Its mark makes 72a1f5d, which knows no identity, report a loss too.
-func archivedLock(s span) []byte {
-	b := archived.append(unreached.append(nil))
+// archivedLock returns the content of a backup's lock file. v0.4.0 ignores the identity, so maxWatermark makes it report a loss
+// too.
+func archivedLock(s segmentRange) []byte {
+	b := archiveIdentity.append(maxWatermark.append(nil))
 	b = binary.LittleEndian.AppendUint64(b, s.first)
 	return binary.LittleEndian.AppendUint64(b, s.last)
 }
 
-// restoredSpan returns the segments of the archive that the directory was extracted from, unless a node has written to it since.
-func (d *Dir) restoredSpan() (span, bool) {
-	m, _ := d.readMark()
+// restoredSegments returns the segments of the archive that the directory was extracted from, unless a node has written to it since.
+func (d *Dir) restoredSegments() (segmentRange, bool) {
+	m, _ := d.readWatermark()
 	id, _ := d.readIdentity()
-	if m != unreached || id != archived {
-		return span{}, false
+	if m != maxWatermark || id != archiveIdentity {
+		return segmentRange{}, false
 	}
 	var b [16]byte
-	if _, err := d.lock.ReadAt(b[:], markSize+identitySize); err != nil {
-		return span{}, false
+	if _, err := d.lock.ReadAt(b[:], watermarkSize+identitySize); err != nil {
+		return segmentRange{}, false
 	}
-	return span{first: binary.LittleEndian.Uint64(b[:]), last: binary.LittleEndian.Uint64(b[8:])}, true
+	return segmentRange{first: binary.LittleEndian.Uint64(b[:]), last: binary.LittleEndian.Uint64(b[8:])}, true
 }
 
 // setLeftoversAside renames the segments that were in the directory before an archive was extracted into it. They do not continue
 // the archive's log. Next is the segment that the snapshot names.
 func (d *Dir) setLeftoversAside(next uint64) error {
-	restored, ok := d.restoredSpan()
+	restored, ok := d.restoredSegments()
 	if !ok || next > restored.last { // a newer snapshot, which the archive has not replaced, keeps its log
 		return nil
 	}

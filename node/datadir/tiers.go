@@ -8,7 +8,8 @@ import (
 
 // Tiers follow all ledgers of a partition, where older releases stop reading.
 
-// A tiersEncoder writes the tiers of the other buckets. Most keys of a partition share theirs with others.
+// A tiersEncoder encodes the tiers (plan, quota and billing day) of the buckets without a rate. Most keys share them, so it
+// writes a table of the distinct values, and an index for each bucket.
 type tiersEncoder struct {
 	table, positions []byte
 	known            map[bucket.Tiers]uint64
@@ -33,19 +34,19 @@ func (e *tiersEncoder) append(b []byte) []byte {
 }
 
 // tiers reads what a tiersEncoder has written for these buckets.
-func (f *fields) tiers(states []bucket.State) {
-	table := make([]bucket.Tiers, f.count(1))
+func (d *decoder) tiers(states []bucket.State) {
+	table := make([]bucket.Tiers, d.count(1))
 	for i := range table {
-		table[i] = bucket.Tiers(f.text())
+		table[i] = bucket.Tiers(d.text())
 		if !table[i].Valid() {
-			f.fail()
+			d.fail()
 		}
 	}
 	for i := range states {
-		if at := f.number(); at < uint64(len(table)) {
+		if at := d.uvarint(); at < uint64(len(table)) {
 			states[i].Tiers = table[at]
 		} else {
-			f.fail()
+			d.fail()
 		}
 	}
 }

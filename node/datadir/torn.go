@@ -7,28 +7,28 @@ import (
 	"os"
 )
 
-// mendLastSegment truncates the last segment where a power loss has torn its last batch. Until a sync returns, pages reach the disk
-// in any order, so whole records may follow the damage. They have to go: the notes would vouch for a batch that is not whole, and
-// once another segment follows, the damage could not be told from any other.
-func (d *Dir) mendLastSegment(n uint64, m mark) error {
-	if m != unreached && m.segment > n { // a later segment is missing
+// repairLastSegment truncates the last segment where a power loss has torn its last batch. Until a sync returns, pages reach
+// the disk in any order, so intact records may follow the damage. They are removed too: the batch's notes would make it look
+// complete, and once a newer segment exists, the torn write would look like corruption.
+func (d *Dir) repairLastSegment(n uint64, m watermark) error {
+	if m != maxWatermark && m.segment > n { // a later segment is missing
 		return nil
 	}
 	f, err := d.read(segmentName(n))
 	if err != nil {
 		return err
 	}
-	tear, torn, err := f.findTear()
+	tear, torn, err := f.findTornWrite()
 	if err = errors.Join(err, f.Close()); err != nil {
 		return err
 	}
 	marked := m.segment == n
 	switch {
-	case marked && f.size < int64(fileHead): // it holds nothing, and the mark shows the loss
+	case marked && f.size < int64(fileHeaderSize): // even the header is incomplete; the watermark still shows the loss
 		err = d.emptySegment(n)
-	case !torn || tear < int64(fileHead):
+	case !torn || tear < int64(fileHeaderSize):
 		return nil
-	case marked && uint64(tear) < m.least:
+	case marked && uint64(tear) < m.atLeast:
 		return nil
 	default:
 		d.config.Logger.Info("the last batch of changes was not written completely, so its incomplete part is dropped", "file", f.f.Name())
@@ -40,10 +40,11 @@ func (d *Dir) mendLastSegment(n uint64, m mark) error {
 	return nil
 }
 
-// findTear reads the rest of a segment, and reports whether it has damage that no whole time record follows. The position is that of
-// the first such damage, or of the first note of the batch if the damage is in a later note.
-func (r *reader) findTear() (at int64, torn bool, err error) {
-	var notes int64 // where the notes begin that were read last, or 0 if a batch has begun since
+// findTornWrite reads the rest of a segment, and reports whether its last batch is damaged, that is, whether there is damage
+// after the last intact time record. At is where to truncate: the first such damage or, if that is in a note, the batch's first
+// note.
+func (r *reader) findTornWrite() (at int64, torn bool, err error) {
+	var notes int64 // offset of the current batch's first note, or 0
 	for {
 		from := r.at
 		r.damaged = false
@@ -70,11 +71,11 @@ func (r *reader) findTear() (at int64, torn bool, err error) {
 	}
 }
 
-// beginsEntry reports whether the head of an entry is whole at a position.
+// beginsEntry reports whether an intact header of an entry record is at the offset.
 func (r *reader) beginsEntry(at int64) bool {
-	var top [recordTop]byte
-	_, err := r.file.ReadAt(top[:], at)
-	return err == nil && sumFits(top[:]) && top[0] == kindEntry
+	var header [recordHeaderSize]byte
+	_, err := r.file.ReadAt(header[:], at)
+	return err == nil && checksumMatches(header[:]) && header[0] == kindEntry
 }
 
 // truncate shortens a file durably.

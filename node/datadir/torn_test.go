@@ -58,7 +58,7 @@ func TestDamageThatIsNoTornBatch(t *testing.T) {
 		contents string
 	}{
 		"a batch follows":   {func(l *logged, at []int) error { return l.append("d") }, "abcxzd [b c m n d] damaged"},
-		"the mark is later": {func(l *logged, at []int) error { return l.setMark(mark{2, uint64(at[6])}) }, "abcxz [b c m n] damaged"},
+		"the mark is later": {func(l *logged, at []int) error { return l.setWatermark(watermark{2, uint64(at[6])}) }, "abcxz [b c m n] damaged"},
 		"a segment follows": {func(l *logged, at []int) error { return l.emptySegment(3) }, "abcxz [b c m n] damaged"},
 		"a segment followed": {func(l *logged, at []int) error {
 			l.restart()

@@ -22,7 +22,7 @@ func (l *logged) slowly() *atomic.Int64 {
 func (l *logged) expectMarker(when string, want bool) {
 	l.t.Helper()
 	synctest.Wait()
-	if _, err := os.Stat(l.path(behindName)); (err == nil) != want {
+	if _, err := os.Stat(l.path(failureMarkerName)); (err == nil) != want {
 		l.t.Errorf("%s: the marker exists: %t, expected %t", when, err == nil, want)
 	}
 }
@@ -128,7 +128,7 @@ func TestLateWriteAtTheDeadline(t *testing.T) {
 func TestLateWriteWithoutMarker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLogged(t)
-		l.must(os.Symlink("missing/file", l.path(behindName))) // so that it cannot be created
+		l.must(os.Symlink("missing/file", l.path(failureMarkerName))) // so that it cannot be created
 		delay := l.slowly()
 		delay.Store(int64(2 * time.Second))
 		l.must(l.append("d"))
@@ -143,7 +143,7 @@ func TestLateWriteRestoresTheMarker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLogged(t)
 		l.slowly().Store(int64(2 * time.Second))
-		l.must(l.append("d"), os.Remove(l.path(behindName)), l.append("e"))
+		l.must(l.append("d"), os.Remove(l.path(failureMarkerName)), l.append("e"))
 		l.expectMarker("after the second late write", true)
 		time.Sleep(time.Minute)
 	})

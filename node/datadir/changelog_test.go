@@ -172,9 +172,9 @@ func TestLogOfChanges(t *testing.T) {
 		"batches after a segment that is cut short": {func(l *logged) error {
 			size := l.changes.bytes.Load()
 			l.must(l.append("d"), l.append("e"))
-			m, _ := l.readMark()
+			m, _ := l.readWatermark()
 			l.restart()
-			return errors.Join(l.append("f"), l.setMark(m), os.Truncate(l.path("changes.2"), size))
+			return errors.Join(l.append("f"), l.setWatermark(m), os.Truncate(l.path("changes.2"), size))
 		}, "abcf [b c f] damaged"},
 		"zeros from before the mark": {func(l *logged) error {
 			size := l.changes.bytes.Load()

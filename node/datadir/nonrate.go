@@ -6,11 +6,11 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// Quotas and concurrent limits stand behind all other buckets of a partition, where programs that do not know
-// them stop reading.
+// In a partition record, the buckets of quotas, concurrency limits and windows follow those of rates, where releases without
+// these kinds stop reading. The format in doc.go calls them other buckets.
 
-// An otherEncoder writes buckets of limits without a rate.
-type otherEncoder struct {
+// A nonRateEncoder writes buckets of limits without a rate.
+type nonRateEncoder struct {
 	rules, buckets []byte
 	known          map[rule]uint64 // positions of the rules in the table
 	last           rule            // of the previous bucket
@@ -18,14 +18,14 @@ type otherEncoder struct {
 	count          uint64
 }
 
-func (e *otherEncoder) reset() {
+func (e *nonRateEncoder) reset() {
 	e.rules = e.rules[:0]
 	e.buckets = e.buckets[:0]
 	e.count = 0
 	clear(e.known)
 }
 
-func (e *otherEncoder) bucket(st *bucket.State) {
+func (e *nonRateEncoder) bucket(st *bucket.State) {
 	r := rule{st.Name, st.Limit, st.Version}
 	at, ok := e.at, e.count > 0 && r == e.last
 	if !ok {
@@ -46,33 +46,33 @@ func (e *otherEncoder) bucket(st *bucket.State) {
 	e.count++
 }
 
-func (e *otherEncoder) append(b []byte) []byte {
+func (e *nonRateEncoder) append(b []byte) []byte {
 	b = append(binary.AppendUvarint(b, uint64(len(e.known))), e.rules...)
 	return append(binary.AppendUvarint(b, e.count), e.buckets...)
 }
 
-// others reads what an otherEncoder has written. It marks as gone the buckets of limits that this machine cannot have,
-// such as those of a time zone that it does not know.
-func (f *fields) others() []bucket.State {
-	if f.bad || len(f.rest) == 0 {
+// nonRateBuckets decodes what a nonRateEncoder has written. It marks a bucket as Gone if its limit cannot be constructed on
+// this machine, for example because the time zone is unknown.
+func (d *decoder) nonRateBuckets() []bucket.State {
+	if d.bad || len(d.rest) == 0 {
 		return nil // an earlier release has written the file
 	}
-	rules := make([]*rule, f.count(4))
+	rules := make([]*rule, d.count(4))
 	for i := range rules {
-		name := f.text()
-		kind := f.text()
-		burst := f.signed()
-		version := f.number()
+		name := d.text()
+		kind := d.text()
+		burst := d.nonNegative()
+		version := d.uvarint()
 		if l, err := bucket.LimitOf(kind, 0, 0, burst); err == nil && kind != "" {
 			rules[i] = &rule{name, l, version}
 		}
 	}
 	var states []bucket.State
-	for range f.count(6) {
-		by, st := f.number(), bucket.State{Key: f.text(), Deficit: f.signed(), Common: f.signed(), End: int64(f.number())}
-		st.Leases = bucket.Leases(f.text())
+	for range d.count(6) {
+		by, st := d.uvarint(), bucket.State{Key: d.text(), Deficit: d.nonNegative(), Common: d.nonNegative(), End: int64(d.uvarint())}
+		st.Leases = bucket.Leases(d.text())
 		if by >= uint64(len(rules)) || len(st.Key) > bucket.MaxKeyBytes || st.Common > st.Deficit || !st.Leases.Valid() {
-			f.fail()
+			d.fail()
 			return nil
 		}
 		if r := rules[by]; r != nil {
