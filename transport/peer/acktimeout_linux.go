@@ -7,11 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ackTimeout is how long sent data may stay without an acknowledgement before the system ends the connection.
-// By default TCP tries for a quarter of an hour, and waits longer and longer between its attempts: after a
-// link was dead for a minute, its connections could need up to another minute to recover. New connections are
-// tried all the time, so it is faster to give up the old one. Four attempts fit into this time, also on a
-// link that loses a third of all packets.
+// ackTimeout is how long sent data may stay unacknowledged before the kernel closes the connection. By default TCP retransmits
+// for 15 minutes with exponential backoff, so after an outage of a minute, a connection could take another minute to recover.
+// Reconnecting is faster. The timeout allows four attempts, enough for a link that loses a third of its packets.
 const ackTimeout = 3 * time.Second
 
 // setAckTimeout sets TCP_USER_TIMEOUT (RFC 5482). If the system refuses it, the default stays.

@@ -11,19 +11,19 @@ import (
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 )
 
-// A rule is a limit as it travels between nodes. A message contains each rule once, and its buckets refer to
-// it by its position.
+// A rule is a limit with the other fields that many buckets or checks share. A message lists each rule once, and its buckets
+// refer to it by index.
 type rule struct {
 	name    string
 	limit   bucket.Limit
 	version uint64
 	writer  bucket.Writer
 	tiers   bucket.Tiers
-	choice
+	takeOptions
 }
 
-// A choice has the fields of a take that many takes share.
-type choice struct {
+// takeOptions are the fields of a bucket.Take that are sent once per rule, since many takes share them.
+type takeOptions struct {
 	planned, held, locks, recall bool
 	advisory, dropIfLate         bool
 	notices                      bool
@@ -33,11 +33,11 @@ type choice struct {
 	tier                         bucket.Tier
 }
 
-func choiceOf(t *bucket.Take) choice {
-	return choice{t.Planned, t.Held, t.Locks, t.Recall, t.Advisory, t.DropIfLate, t.Notices, t.Swap, t.AnchorDay, t.Plan, t.Tier}
+func takeOptionsOf(t *bucket.Take) takeOptions {
+	return takeOptions{t.Planned, t.Held, t.Locks, t.Recall, t.Advisory, t.DropIfLate, t.Notices, t.Swap, t.AnchorDay, t.Plan, t.Tier}
 }
 
-// take returns a take of the rule.
+// take builds a bucket.Take from the rule.
 func (r *rule) take(key string, cost int64) bucket.Take {
 	return bucket.Take{
 		Name: r.name, Key: key, Limit: r.limit, Version: r.version, Cost: cost,
@@ -46,7 +46,7 @@ func (r *rule) take(key string, cost int64) bucket.Take {
 	}
 }
 
-// state returns a bucket of the rule.
+// state builds a bucket.State from the rule.
 func (r *rule) state(key string, deficit int64) bucket.State {
 	return bucket.State{Name: r.name, Key: key, Limit: r.limit, Version: r.version, Writer: r.writer, Tiers: r.tiers, Deficit: deficit}
 }
@@ -55,12 +55,12 @@ func ruleOf(st *bucket.State) rule {
 	return rule{name: st.Name, limit: st.Limit, version: st.Version, writer: st.Writer, tiers: st.Tiers}
 }
 
-// A bucketsWriter writes the columns that name the buckets of a message.
+// A bucketsWriter encodes the rule and the key of each bucket in a message.
 type bucketsWriter struct {
 	wire  *peerv1.Buckets
 	last  rule            // of the previous bucket; most buckets have the same rule as the one before
 	at    uint32          // position of last in the table of rules
-	known map[rule]uint32 // positions of all rules in the table; nil while that has only the last one
+	known map[rule]uint32 // index of each rule in the table; nil until there is a second rule
 }
 
 func newBucketsWriter(buckets int) *bucketsWriter {
@@ -115,35 +115,36 @@ func (n *bucketsWriter) appendRule(r rule) uint32 {
 	return uint32(at)
 }
 
-// kindToWire returns a kind that every release with kinds can read: see Rule.window in peer.proto.
+// kindToWire encodes the kind of a limit. A window is sent as a concurrency limit, which older nodes can parse: see Rule.window
+// in peer.proto.
 func kindToWire(l bucket.Limit) string {
 	if l.IsWindow() {
-		l, _ = bucket.NewConcurrent(l.Burst(), l.FillTime()) // its bounds include those of a window
+		l, _ = bucket.NewConcurrent(l.Burst(), l.FillTime()) // cannot fail for the parameters of a valid window
 	}
 	return l.Kind()
 }
 
 // A bucketsReader reads the columns that a bucketsWriter has written.
 type bucketsReader struct {
-	rules []rule
-	wrong []error  // why a rule cannot be used, or nil, for each of them
-	by    []uint32 // positions of the rules of the buckets that are left
-	sizes []uint32 // of their keys, in bytes
-	keys  string   // the keys of the buckets that are left, one behind the other
+	rules       []rule
+	ruleErrs    []error  // for each rule, why it is invalid, or nil
+	ruleIndexes []uint32 // for each unread bucket, the index of its rule
+	sizes       []uint32 // for each unread bucket, the length of its key in bytes
+	keys        string   // the keys of the unread buckets, concatenated
 }
 
-// readBuckets returns an error if the columns do not fit together, which no correct node sends.
+// readBuckets returns a reader for the buckets of a message, or an error if its columns are inconsistent.
 func readBuckets(w *peerv1.Buckets) (bucketsReader, error) {
 	if len(w.GetBy()) > maxBuckets {
 		return bucketsReader{}, fmt.Errorf("%d buckets: expected at most %d", len(w.GetBy()), maxBuckets)
 	}
-	n := bucketsReader{by: w.GetBy(), sizes: w.GetSizes(), keys: string(w.GetKeys())}
-	if len(n.by) != len(n.sizes) || len(w.GetRules()) > len(n.by) {
+	n := bucketsReader{ruleIndexes: w.GetBy(), sizes: w.GetSizes(), keys: string(w.GetKeys())}
+	if len(n.ruleIndexes) != len(n.sizes) || len(w.GetRules()) > len(n.ruleIndexes) {
 		return bucketsReader{}, fmt.Errorf("%d buckets with %d keys and %d rules: expected a key for each, and no more rules than buckets",
-			len(n.by), len(n.sizes), len(w.GetRules()))
+			len(n.ruleIndexes), len(n.sizes), len(w.GetRules()))
 	}
 	all := uint64(0)
-	for i, at := range n.by {
+	for i, at := range n.ruleIndexes {
 		if !below(at, len(w.GetRules())) {
 			return bucketsReader{}, fmt.Errorf("rule %d is not in a table of %d", at, len(w.GetRules()))
 		}
@@ -152,9 +153,9 @@ func readBuckets(w *peerv1.Buckets) (bucketsReader, error) {
 	if all != uint64(len(n.keys)) {
 		return bucketsReader{}, fmt.Errorf("keys have %d bytes instead of %d", len(n.keys), all)
 	}
-	n.rules, n.wrong = make([]rule, len(w.GetRules())), make([]error, len(w.GetRules()))
+	n.rules, n.ruleErrs = make([]rule, len(w.GetRules())), make([]error, len(w.GetRules()))
 	for i, r := range w.GetRules() {
-		n.rules[i], n.wrong[i] = ruleFromWire(r)
+		n.rules[i], n.ruleErrs[i] = ruleFromWire(r)
 	}
 	return n, nil
 }
@@ -185,7 +186,7 @@ func ruleFromWire(r *peerv1.Rule) (rule, error) {
 		Plan: string(r.GetTierPlan()), Grant: r.GetTierGrant(), Override: r.GetTierOverride(), Unlimited: r.GetTierUnlimited(),
 		KeepsDay: r.GetTierKeepsDay(), StandIn: r.GetTierStandIn(),
 	}
-	named := choice{
+	named := takeOptions{
 		planned: r.GetPlanned(), held: r.GetHeld(), locks: r.GetLocks(), recall: r.GetRecall(),
 		advisory: r.GetAdvisory(), dropIfLate: r.GetDropIfLate(), notices: r.GetNotices(),
 		anchorDay: uint8(r.GetNamedAnchorDay()), plan: string(r.GetNamedPlan()), tier: tier,
@@ -199,13 +200,13 @@ func ruleFromWire(r *peerv1.Rule) (rule, error) {
 // next returns the rule and the key of the next bucket, or the reason why that bucket cannot be used. It may
 // be called once for each bucket.
 func (n *bucketsReader) next() (r *rule, key string, err error) {
-	at, size := n.by[0], n.sizes[0]
+	at, size := n.ruleIndexes[0], n.sizes[0]
 	key = n.keys[:size]
-	n.by = n.by[1:]
+	n.ruleIndexes = n.ruleIndexes[1:]
 	n.sizes = n.sizes[1:]
 	n.keys = n.keys[size:]
 	if size > bucket.MaxKeyBytes {
 		return nil, "", fmt.Errorf("a key has %d bytes: expected at most %d", size, bucket.MaxKeyBytes)
 	}
-	return &n.rules[at], key, n.wrong[at]
+	return &n.rules[at], key, n.ruleErrs[at]
 }

@@ -44,7 +44,7 @@ func chunksToWire(chunks []replication.Chunk) *peerv1.Chunks {
 			if w.Commons != nil {
 				w.Commons = append(w.Commons, uint64(s.Common))
 			}
-			w.Details = detailOf(s, len(w.Deficits), w.Details)
+			w.Details = appendDetail(s, len(w.Deficits), w.Details)
 			w.Deficits = append(w.Deficits, deficitToWire(s))
 		}
 	}
@@ -52,8 +52,8 @@ func chunksToWire(chunks []replication.Chunk) *peerv1.Chunks {
 	return w
 }
 
-// deficitToWire leaves out slots and hits, which the receiver counts from the leases. A node of
-// protocol 3, which may join once that limit is gone, would read them as used tokens.
+// deficitToWire returns a bucket's deficit, or 0 for a concurrency limit or a window, whose usage the receiver counts from the
+// leases. A v0.1.0 node, which may join after such a limit was deleted, would read that usage as tokens.
 func deficitToWire(s *bucket.State) uint64 {
 	if s.Limit.HasLeases() {
 		return 0
@@ -125,11 +125,11 @@ func statesFromWire(w *peerv1.Chunks) ([]bucket.State, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(w.GetDeficits()) != len(buckets.by) {
-		return nil, fmt.Errorf("columns of %d buckets and %d deficits differ", len(buckets.by), len(w.GetDeficits()))
+	if len(w.GetDeficits()) != len(buckets.ruleIndexes) {
+		return nil, fmt.Errorf("columns of %d buckets and %d deficits differ", len(buckets.ruleIndexes), len(w.GetDeficits()))
 	}
-	if n := len(w.GetCommons()); n != 0 && n != len(buckets.by) {
-		return nil, fmt.Errorf("columns of %d buckets and %d commons differ", len(buckets.by), n)
+	if n := len(w.GetCommons()); n != 0 && n != len(buckets.ruleIndexes) {
+		return nil, fmt.Errorf("columns of %d buckets and %d commons differ", len(buckets.ruleIndexes), n)
 	}
 	states := make([]bucket.State, len(w.GetDeficits()))
 	for i, deficit := range w.GetDeficits() {

@@ -6,29 +6,30 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// The budget of a check counts from its arrival, so a check that has waited for a stalled owner is still decided, although the
-// failure policy has answered it. With a lockout, that could lock a key whose checks were all refused. So the owner measures
-// how long each message was delayed, and leaves such checks undecided: see isTooLate.
+// The owner counts the timeout of a forwarded check from when it reads the message. So after a stall it would decide checks
+// whose senders have already applied their failure policy, and could lock out a key for checks that were all denied. The owner
+// therefore estimates the delay of each message, and rejects such checks: see isTooLate.
 
 const (
 	// The clocks of two nodes may drift apart by one part in clockDrift, which is 200 ppm.
 	clockDrift = 5000
-	// steadyDelay is how long a delay may last. After that it is taken for a jump of the sender's clock, or a longer route.
+	// A delay that stays constant for steadyDelay becomes the new baseline: the sender's clock has jumped, or the route is
+	// longer.
 	steadyDelay = time.Second
-	// steadyWithin is by how much a delay may change meanwhile. Two stalls with no message between them differ by more.
+	// steadyWithin is the tolerance for a constant delay. The delays from two successive stalls differ by more.
 	steadyWithin = 10 * time.Millisecond
 )
 
 // A delayMeter measures the delay of messages against the fastest one on their connection, so the clocks of the two nodes need
 // not agree.
 type delayMeter struct {
-	sent     time.Duration // on the sender's clock, of the message that serves as the reference
-	received time.Time     // of that message
-	since    time.Time     // from when on all messages have been delayed; zero if the last one was not
-	first    time.Duration // the delay at that time
+	sent     time.Duration // when the baseline message was sent, on the sender's clock
+	received time.Time     // when the baseline message arrived
+	since    time.Time     // start of the current series of delayed messages; zero if the last message was on time
+	first    time.Duration // delay of the first message in that series
 }
 
-// delay returns by how much a message is late. Sent is 0 from older nodes.
+// delay returns how much longer a message took than the baseline. Sent is its timestamp, which older nodes leave at 0.
 func (m *delayMeter) delay(sent time.Duration, now time.Time) time.Duration {
 	if sent <= 0 {
 		return 0
@@ -55,9 +56,9 @@ func (m *delayMeter) isSteady(delay time.Duration, now time.Time) bool {
 
 // isTooLate reports whether a take could do harm, now that its caller has stopped waiting: it could lock its key, use tokens that
 // the caller was denied, or count in a period in which it was not made.
-func (q *question) isTooLate(delay time.Duration) bool {
+func (q *checkRequest) isTooLate(delay time.Duration) bool {
 	t := &q.take
-	if delay < q.left || t.Op() != bucket.OpTake {
+	if delay < q.timeout || t.Op() != bucket.OpTake {
 		return false
 	}
 	now := time.Now()

@@ -12,7 +12,7 @@ func TestLateChecksLockNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		plain, decided := limit(t, 1, 1, 1), 0
 		locking, _ := plain.WithOptions(bucket.Options{Lockout: time.Hour})
-		a := answerer{decider: &decider{do: func(takes []bucket.Take, _ []bucket.Outcome) { decided += len(takes) }}, asker: &replies{}}
+		a := checkHandler{decider: &decider{do: func(takes []bucket.Take, _ []bucket.Outcome) { decided += len(takes) }}, client: &replies{}}
 		sent := time.Hour
 		for _, c := range []struct {
 			name           string
@@ -41,10 +41,10 @@ func TestLateChecksLockNobody(t *testing.T) {
 			{"an hour later", time.Hour, time.Hour, bucket.Take{Limit: locking, Cost: 1}, 1},
 		} {
 			time.Sleep(c.arrives)
-			w := checksToWire([]question{{seq: 1, left: 100 * time.Millisecond, take: c.take}})
+			w := checksToWire([]checkRequest{{seq: 1, timeout: 100 * time.Millisecond, take: c.take}})
 			sent += c.later
 			w.SentUs, decided = sent.Microseconds(), 0
-			if err := a.answer(t.Context(), w); err != nil || decided != c.decided {
+			if err := a.handle(t.Context(), w); err != nil || decided != c.decided {
 				t.Errorf("%s: decided %d times, want %d; %v", c.name, decided, c.decided, err)
 			}
 		}
@@ -59,7 +59,7 @@ func TestLateTakeDoesNotCountInTheNextPeriod(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
-		q := question{left: 100 * time.Millisecond, take: bucket.Take{Limit: daily, Cost: 1}}
+		q := checkRequest{timeout: 100 * time.Millisecond, take: bucket.Take{Limit: daily, Cost: 1}}
 		if q.isTooLate(time.Second/2) || !q.isTooLate(2*time.Second) {
 			t.Errorf("too late if sent after midnight: %v, and before: %v", q.isTooLate(time.Second/2), q.isTooLate(2*time.Second))
 		}

@@ -7,9 +7,9 @@ import (
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 )
 
-// detailOf appends what a plain rate does not have to the details of a message. The bucket has the
-// given position there.
-func detailOf(st *bucket.State, at int, all []*peerv1.Detail) []*peerv1.Detail {
+// appendDetail appends the fields of a bucket that a plain rate lacks, such as leases and the ledger, if it has any. At is the
+// bucket's index in the message.
+func appendDetail(st *bucket.State, at int, all []*peerv1.Detail) []*peerv1.Detail {
 	if st.End == 0 && st.Leases == "" && st.Forked == "" && st.Written == 0 && st.Ledger == "" && st.History == "" &&
 		st.Lock == (bucket.Lock{}) {
 		return all
@@ -21,7 +21,7 @@ func detailOf(st *bucket.State, at int, all []*peerv1.Detail) []*peerv1.Detail {
 	})
 }
 
-// readDetails adds details to the buckets of a message.
+// readDetails validates what appendDetail has written, and copies it into states.
 func readDetails(all []*peerv1.Detail, states []bucket.State) error {
 	for _, d := range all {
 		if !below(d.GetAt(), len(states)) {
@@ -56,7 +56,7 @@ func readDetails(all []*peerv1.Detail, states []bucket.State) error {
 
 const leaseBytes = len(bucket.LeaseID{})
 
-// readLeaseIDs reads the ids of leases that stand one behind the other.
+// readLeaseIDs splits concatenated lease ids, of which there must be exactly want.
 func readLeaseIDs(ids []byte, want int) ([]bucket.LeaseID, error) {
 	if len(ids) != want*leaseBytes {
 		return nil, fmt.Errorf("%d bytes for %d leases: expected %d for each", len(ids), want, leaseBytes)

@@ -11,8 +11,7 @@ import (
 	"github.com/tokenring/tokenring/transport/frame"
 )
 
-// A framedConn is a connection to another node that carries frames. Messages that it refuses are counted and
-// logged.
+// A framedConn is a peer connection that carries length-prefixed messages. It counts and logs invalid ones.
 type framedConn struct {
 	*frame.Conn
 	remote
@@ -21,15 +20,14 @@ type framedConn struct {
 // A remote is the other end of a connection.
 type remote struct {
 	from    string        // its address
-	refused *refusals.Log // for what it sends and this node does not accept
+	refused *refusals.Log // counts and logs its invalid messages
 }
 
 func newFramedConn(conn net.Conn, refused *refusals.Log) *framedConn {
 	return &framedConn{frame.New(conn), remote{conn.RemoteAddr().String(), refused}}
 }
 
-// receive waits for the next message. It refuses a message that would take much more memory than it has
-// bytes.
+// receive waits for the next message. It rejects one whose decoded form would be far larger than its encoding.
 func (l *framedConn) receive(m codec.Message) error {
 	err := l.Receive(bounded{m})
 	switch {
@@ -45,9 +43,8 @@ func (l *framedConn) receive(m codec.Message) error {
 	return err
 }
 
-// check returns err. If it is not nil, the message that was just received does not follow the protocol, and
-// is counted as malformed.
-func (r remote) check(err error) error {
+// countMalformed returns err, the result of decoding a received message. If it is not nil, it is counted and logged.
+func (r remote) countMalformed(err error) error {
 	if err != nil {
 		r.refused.Add(r.from, refusals.Malformed, err)
 	}

@@ -75,13 +75,13 @@ func FuzzChecks(f *testing.F) {
 	}
 	charged := take("api", "203.0.113.9", api, 3)
 	charged.Charge, charged.Version = true, math.MaxUint64
-	for _, questions := range [][]question{
+	for _, questions := range [][]checkRequest{
 		{},
-		{{seq: 1, left: time.Second, take: take("api", "203.0.113.9", api, 1)}},
+		{{seq: 1, timeout: time.Second, take: take("api", "203.0.113.9", api, 1)}},
 		{
-			{seq: 2, left: time.Hour, take: take("api", "a", api, -1)},
-			{seq: 3, left: time.Microsecond, take: take("login", "b\x00\xff", login, bucket.MaxCost)},
-			{seq: math.MaxUint64, left: time.Second, take: charged},
+			{seq: 2, timeout: time.Hour, take: take("api", "a", api, -1)},
+			{seq: 3, timeout: time.Microsecond, take: take("login", "b\x00\xff", login, bucket.MaxCost)},
+			{seq: math.MaxUint64, timeout: time.Second, take: charged},
 			{seq: 4, take: take("api", "late", api, bucket.Reset)},
 		},
 		linkedQuestions(f),
@@ -97,7 +97,7 @@ func FuzzChecks(f *testing.F) {
 		if err != nil {
 			return
 		}
-		var good []question
+		var good []checkRequest
 		for i, q := range all {
 			if wrong[i] != nil {
 				continue
@@ -142,7 +142,7 @@ func FuzzOutcomes(f *testing.F) {
 			return
 		}
 		sent := newOutcomes()
-		var decided []reply
+		var decided []checkResponse
 		for _, r := range all {
 			if r.outcome.Err != nil {
 				continue

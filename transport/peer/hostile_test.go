@@ -105,18 +105,18 @@ func TestWhatIsRefused(t *testing.T) {
 		sent []byte
 		kind refusals.Kind
 	}{
-		{"half a hello", hello(toAsk)[:7], refusals.Truncated},
+		{"half a hello", hello(forChecks)[:7], refusals.Truncated},
 		{"a long hello", framed(make([]byte, maxHello+1)), refusals.Oversized},
 		{"another protocol", []byte("GET / HTTP/1.1\r\n\r\n"), refusals.Oversized},
 		{"no hello", framed([]byte("\xff\xff\xff")), refusals.Malformed},
 		{"a purpose of another version", hello(77), refusals.Malformed},
-		{"half a check", after(toAsk, 0, 0, 1, 0, 1), refusals.Truncated},
-		{"checks that are too long", after(toAsk, long...), refusals.Oversized},
-		{"no checks", after(toAsk, framed([]byte("\x0a\xff"))...), refusals.Malformed},
-		{"checks that do not fit together", after(toAsk, framed(columns)...), refusals.Malformed},
-		{"half a transfer", after(toTell, 0, 0, 1, 0, 1), refusals.Truncated},
-		{"a transfer that is too long", after(toTell, long...), refusals.Oversized},
-		{"a note of another version", after(toTell, framed([]byte("\xfa\x01\x00"))...), refusals.Malformed},
+		{"half a check", after(forChecks, 0, 0, 1, 0, 1), refusals.Truncated},
+		{"checks that are too long", after(forChecks, long...), refusals.Oversized},
+		{"no checks", after(forChecks, framed([]byte("\x0a\xff"))...), refusals.Malformed},
+		{"checks that do not fit together", after(forChecks, framed(columns)...), refusals.Malformed},
+		{"half a transfer", after(forReplication, 0, 0, 1, 0, 1), refusals.Truncated},
+		{"a transfer that is too long", after(forReplication, long...), refusals.Oversized},
+		{"a note of another version", after(forReplication, framed([]byte("\xfa\x01\x00"))...), refusals.Malformed},
 		{"nothing", nil, refusals.Silent},
 		{"closed at once", []byte{}, ""}, // only checks whether the port is open
 	} {
@@ -193,7 +193,7 @@ func TestFuzzedStream(t *testing.T) {
 		told = append(told, encode(t, noteToWire(n)))
 	}
 	for _, key := range []string{"k", "\x00\xff", strings.Repeat("k", bucket.MaxKeyBytes)} {
-		asked = append(asked, encode(t, checksToWire([]question{{seq: 1, left: time.Millisecond, take: bucket.Take{Name: "api", Key: key, Limit: limit(t, 1, 1, 1), Cost: 1}}})))
+		asked = append(asked, encode(t, checksToWire([]checkRequest{{seq: 1, timeout: time.Millisecond, take: bucket.Take{Name: "api", Key: key, Limit: limit(t, 1, 1, 1), Cost: 1}}})))
 	}
 	r := prometheus.NewRegistry()
 	refused := refusals.New(r, slog.New(slog.DiscardHandler))
@@ -201,12 +201,12 @@ func TestFuzzedStream(t *testing.T) {
 	for sent < want {
 		h := newTarget(t, refused) // a new node, since everything that a node hears makes it slower
 		for until := min(want, sent+10_000); sent < until; {
-			purpose, seeds := toTell, told
+			purpose, seeds := forReplication, told
 			if random.IntN(2) == 0 {
-				purpose, seeds = toAsk, asked
+				purpose, seeds = forChecks, asked
 			}
 			f := &feed{messages: [][]byte{framed(encode(t, &peerv1.Hello{Id: "a", Boot: 1, ToBoot: 7, Purpose: purpose}))}}
-			if purpose == toTell { // a node ignores notes that come before a greeting
+			if purpose == forReplication { // a node ignores notes that come before a greeting
 				f.messages = append(f.messages, framed(encode(t, noteToWire(replication.Note{Message: ownership.Hello{Members: []ownership.Member{{Boot: 1, ID: "a", Addr: "127.0.0.1:2", State: ownership.Active}}}}))))
 			}
 			f.intact = len(f.messages)

@@ -16,7 +16,7 @@ import (
 )
 
 // linkedQuestions returns two linked checks, a cancellation, and a pause. They use each column of version 7.
-func linkedQuestions(tb testing.TB) (all []question) {
+func linkedQuestions(tb testing.TB) (all []checkRequest) {
 	for seq, t := range []bucket.Take{
 		{Name: "requests", Cost: 1, Colocated: true, Partition: 0, Linked: true, Shadow: true},
 		{Name: "tokens", Cost: 7},
@@ -24,7 +24,7 @@ func linkedQuestions(tb testing.TB) (all []question) {
 		{Name: "requests", Pause: time.Minute, Colocated: true, Partition: ring.Partitions - 1},
 	} {
 		t.Key, t.Limit = "k", limit(tb, 1, time.Second, 10)
-		all = append(all, question{seq: uint64(seq), left: time.Second, take: t})
+		all = append(all, checkRequest{seq: uint64(seq), timeout: time.Second, take: t})
 	}
 	return all
 }
@@ -111,20 +111,20 @@ func (r *replies) undecided() (seqs []uint64) {
 }
 
 func TestLinkedChecksAreRefusedTogether(t *testing.T) {
-	for name, spoil := range map[string]func(*question){
-		"invalid": func(q *question) { q.take.Cost = bucket.MaxCost + 1 },
-		"expired": func(q *question) { q.left = 0 },
-		"late":    func(q *question) { q.take.DropIfLate = true },
+	for name, spoil := range map[string]func(*checkRequest){
+		"invalid": func(q *checkRequest) { q.take.Cost = bucket.MaxCost + 1 },
+		"expired": func(q *checkRequest) { q.timeout = 0 },
+		"late":    func(q *checkRequest) { q.take.DropIfLate = true },
 	} {
 		for part := range 2 {
 			synctest.Test(t, func(t *testing.T) {
 				decided, asker := 0, &replies{}
-				a := answerer{asker: asker, decider: &decider{do: func(takes []bucket.Take, _ []bucket.Outcome) { decided += len(takes) }}}
+				a := checkHandler{client: asker, decider: &decider{do: func(takes []bucket.Take, _ []bucket.Outcome) { decided += len(takes) }}}
 				questions := linkedQuestions(t)
 				spoil(&questions[part])
 				for _, w := range []*peerv1.Checks{checksToWire(nil), checksToWire(questions)} { // the second is delayed
 					w.SentUs = 1
-					if err := a.answer(t.Context(), w); err != nil {
+					if err := a.handle(t.Context(), w); err != nil {
 						t.Fatal(err)
 					}
 					time.Sleep(2 * time.Second)
@@ -160,8 +160,8 @@ func (d *thawless) Later(_ context.Context, takes []bucket.Take, outs []bucket.O
 }
 
 func (d *thawless) answer(t *testing.T) {
-	a := answerer{decider: d, asker: &replies{}}
-	if err := a.answer(t.Context(), checksToWire(linkedQuestions(t)[:3])); err != nil {
+	a := checkHandler{decider: d, client: &replies{}}
+	if err := a.handle(t.Context(), checksToWire(linkedQuestions(t)[:3])); err != nil {
 		t.Fatal(err)
 	}
 	a.waiting.Wait()

@@ -33,17 +33,17 @@ func TestLockedWindowOnTheWire(t *testing.T) {
 
 func TestWaitsAndDryRunsOnTheWire(t *testing.T) {
 	l, _ := limit(t, 1, 1, 1).WithOptions(bucket.Options{MaxWait: time.Minute})
-	sent := []question{
-		{take: bucket.Take{Limit: l, Cost: 1}, seq: 1, left: time.Second},
-		{take: bucket.Take{Limit: l, Cost: 1, MaxWait: time.Second}, seq: 2, left: time.Second},
-		{take: bucket.Take{Limit: l, DryCost: 3}, seq: 3, left: time.Second},
+	sent := []checkRequest{
+		{take: bucket.Take{Limit: l, Cost: 1}, seq: 1, timeout: time.Second},
+		{take: bucket.Take{Limit: l, Cost: 1, MaxWait: time.Second}, seq: 2, timeout: time.Second},
+		{take: bucket.Take{Limit: l, DryCost: 3}, seq: 3, timeout: time.Second},
 	}
 	if got, _, err := checksFromWire(checksToWire(sent), nil, nil); err != nil || !slices.Equal(got, sent) {
 		t.Errorf("%+v, %v, want %+v", got, err, sent)
 	}
-	w, want := newOutcomes(), []reply(nil)
+	w, want := newOutcomes(), []checkResponse(nil)
 	for i, d := range []bucket.Decision{{}, {Allowed: true, Wait: 7}, {LockedFor: 9}, {}} {
-		want = append(want, reply{uint64(i), bucket.Outcome{Decision: d}})
+		want = append(want, checkResponse{uint64(i), bucket.Outcome{Decision: d}})
 		w.add(uint64(i), &want[i].outcome)
 	}
 	if got, err := outcomesFromWire(w.wire, nil); err != nil || !slices.Equal(got, want) {

@@ -106,7 +106,7 @@ func ask(t *testing.T, p *Pool, to node.Peer, takes ...bucket.Take) []bucket.Out
 }
 
 // A check that no correct node sends is refused before a bucket is created or changed. Other nodes would
-// refuse the copies of such a bucket.
+// refuse the replicas of such a bucket.
 func TestBadChecks(t *testing.T) { eachVersion(t, testBadChecks) }
 
 func testBadChecks(t *testing.T, version int) {
@@ -204,7 +204,7 @@ func testManyCallersShareTheStream(t *testing.T, version int) {
 	}
 }
 
-// A check for a boot that has gone does not reach another boot at the same address.
+// A check for an incarnation that has exited does not reach its successor at the same address.
 func TestAnotherBootIsRefused(t *testing.T) { eachVersion(t, testAnotherBootIsRefused) }
 
 func testAnotherBootIsRefused(t *testing.T, version int) {
@@ -243,8 +243,8 @@ func testRestartUnderTheSameAddress(t *testing.T, version int) {
 	}
 }
 
-// A node is asked in frames until gossip says that it speaks gRPC, and then on another connection. No check
-// is lost or decided twice while the connections change.
+// Checks are sent in frames until gossip reports that the peer supports gRPC, and then on a new connection. No check is lost or
+// decided twice during the switch.
 func TestVersionIsHeardLater(t *testing.T) {
 	store := bucket.New(bucket.Config{})
 	d := &decider{do: func(takes []bucket.Take, outs []bucket.Outcome) {
@@ -275,7 +275,7 @@ func TestVersionIsHeardLater(t *testing.T) {
 	}
 }
 
-// If a connection ends between question and answer, the error differs from that for a missing connection,
+// If a connection ends between request and response, the error differs from that for a missing connection,
 // because tokens may have been taken.
 func TestLostIsTold(t *testing.T) { eachVersion(t, testLostIsTold) }
 
@@ -314,8 +314,8 @@ func TestExpiredChecksAreNotDecided(t *testing.T) {
 	} {
 		decided = 0
 		replies := &replies{}
-		a := answerer{decider: d, asker: replies}
-		if err := a.answer(t.Context(), checks(t, c.change)); err != nil {
+		a := checkHandler{decider: d, client: replies}
+		if err := a.handle(t.Context(), checks(t, c.change)); err != nil {
 			t.Fatal(err)
 		}
 		got := replies.sent[0]
@@ -328,7 +328,7 @@ func TestExpiredChecksAreNotDecided(t *testing.T) {
 // checks returns a message with one valid check, to which change was applied.
 func checks(t *testing.T, change func(*peerv1.Checks)) *peerv1.Checks {
 	t.Helper()
-	w := checksToWire([]question{{seq: 1, left: time.Second, take: bucket.Take{Name: "api", Key: "k", Limit: limit(t, 1, 1, 1), Cost: 1}}})
+	w := checksToWire([]checkRequest{{seq: 1, timeout: time.Second, take: bucket.Take{Name: "api", Key: "k", Limit: limit(t, 1, 1, 1), Cost: 1}}})
 	change(w)
 	return w
 }
@@ -355,8 +355,8 @@ func TestBadColumns(t *testing.T) {
 			w.Seqs, w.Costs, w.BudgetsUs = make([]uint64, n), make([]int64, n), make([]uint32, n)
 		},
 	} {
-		a := answerer{decider: d, asker: &replies{}}
-		if err := a.answer(t.Context(), checks(t, change)); err == nil {
+		a := checkHandler{decider: d, client: &replies{}}
+		if err := a.handle(t.Context(), checks(t, change)); err == nil {
 			t.Errorf("%s: it was answered, want an error", name)
 		}
 	}

@@ -20,18 +20,18 @@ import (
 	"github.com/tokenring/tokenring/transport/mux"
 )
 
-// PoolConfig describes the node that asks.
+// PoolConfig configures the client side of a node's peer connections.
 type PoolConfig struct {
 	ID     string
 	Boot   uint64
-	Teller Teller      // sends notes to other nodes; nil sends none
+	Teller Teller      // writes the replication streams; nil opens none
 	TLS    *tls.Config // for both ends of a connection; nil means plain TCP
 	// AcceptPlain allows plain TCP to nodes that have no certificate.
 	AcceptPlain bool
-	// Refused counts and logs answers that no correct node sends. It may be nil.
+	// Refused counts and logs invalid responses. It may be nil.
 	Refused *refusals.Log
 	Dialer  Dialer // nil uses TCP
-	// Timeout is that of a forwarded check, by which links count as slow. 0 stands for 100 ms.
+	// Timeout is the timeout of a forwarded check, against which the relay judges whether a link is slow. 0 means 100 ms.
 	Timeout time.Duration
 }
 
@@ -40,34 +40,33 @@ type Dialer interface {
 	DialContext(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
-// A Pool sends checks and notes to other nodes. It keeps connections open to every boot that SetPeers has
-// named.
+// A Pool sends checks and replication messages to other nodes. It keeps connections open to the peers given to SetPeers.
 type Pool struct {
 	config PoolConfig
 	mesh   *relay.Mesh // nil without EnableRelay
 
-	mu     sync.RWMutex // guards what follows; not held while a question is sent or answered
+	mu     sync.RWMutex // guards what follows; not held during I/O
 	links  map[uint64]*link
-	listed map[uint64]members.Member // by boot, as gossip lists them
+	listed map[uint64]members.Member // the members according to gossip, by incarnation
 	closed bool
 
-	replaced sync.WaitGroup // links that a newer one has replaced, and that still wait for answers
+	replaced sync.WaitGroup // replaced links that still have checks in flight
 }
 
-// A link is the connection for checks to a boot, and the stream for notes beside it.
+// A link is the pair of connections to one peer: one for checks, and the replication stream.
 type link struct {
-	*mux.Mux[*bucket.Take, reply]
-	to      node.Peer
-	opened  chan struct{}  // closed when the connection for checks has first opened
-	calls   bool           // checks travel over gRPC, not in frames
-	users   sync.WaitGroup // running calls of Take; a new one begins only while the pool has the link
-	telling *telling       // nil if there is no Teller, or if a newer link has it
+	*mux.Mux[*bucket.Take, checkResponse]
+	to          node.Peer
+	opened      chan struct{}    // closed when the connection for checks has first opened
+	usesGRPC    bool             // otherwise checks are sent in frames
+	users       sync.WaitGroup   // running calls of Take; a new one begins only while the pool has the link
+	replication *replicationLoop // nil without a Teller, or after it has moved to a newer link
 }
 
 func (l *link) close() {
-	if l.telling != nil {
-		l.telling.cancel()
-		l.telling.running.Wait()
+	if l.replication != nil {
+		l.replication.cancel()
+		l.replication.running.Wait()
 	}
 	_ = l.Mux.Close(context.Background()) // waits until the stream has ended, and cannot fail
 }
@@ -81,26 +80,26 @@ func NewPool(c PoolConfig) *Pool {
 	return &Pool{config: c, links: map[uint64]*link{}}
 }
 
-// A Speech says how to speak with a node. The zero value means that gossip has not said it yet.
+// A Speech is the protocol version and the transport security to use with a peer. It is zero until gossip has reported them.
 type Speech struct {
-	Version int  // of the protocol between nodes, the highest that both nodes know
+	Version int  // the highest protocol version that both nodes support
 	Plain   bool // the node has no certificate
 }
 
 func speechOf(m members.Member) Speech { return Speech{Version: m.Protocol, Plain: m.Plain} }
 
-func (s Speech) calls() bool { return s.Version >= protocol.ChecksOverGRPC }
+func (s Speech) usesGRPC() bool { return s.Version >= protocol.ChecksOverGRPC }
 
-// SetMembers says how to speak with each boot. A boot that gossip has not named yet is asked in frames, which
-// every version understands. When gossip says more about it, its link may have to be replaced: new questions
-// use the new link, and the old one stays open until its last question is answered.
+// SetMembers updates each peer's protocol version and TLS support from gossip. Until then, checks are sent in frames, which
+// every version supports. If a peer's transport changes, new checks use a new connection, and the old one closes once its
+// checks have finished.
 func (p *Pool) SetMembers(all members.View) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.listed = make(map[uint64]members.Member, len(all))
 	for _, m := range all {
 		p.listed[m.Boot] = m
-		if l := p.links[m.Boot]; l != nil && speechOf(m).calls() != l.calls {
+		if l := p.links[m.Boot]; l != nil && speechOf(m).usesGRPC() != l.usesGRPC {
 			next := p.newLink(l.to)
 			next.Start()
 			p.replace(l, next)
@@ -109,9 +108,9 @@ func (p *Pool) SetMembers(all members.View) {
 	p.updateMesh()
 }
 
-// replace lets new questions use the next link, and closes the old one after its last answer. The caller holds the lock.
+// replace routes new checks to next, and closes old once its checks have finished. The caller holds the lock.
 func (p *Pool) replace(old, next *link) {
-	next.telling, old.telling = old.telling, nil
+	next.replication, old.replication = old.replication, nil
 	p.links[next.to.Boot] = next
 	p.replaced.Go(func() {
 		old.users.Wait()
@@ -119,7 +118,7 @@ func (p *Pool) replace(old, next *link) {
 	})
 }
 
-// member returns what gossip says of a boot, which may be that of this node.
+// member returns the gossiped state of an incarnation, which may be this node's own.
 func (p *Pool) member(boot uint64) members.Member {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
@@ -128,7 +127,7 @@ func (p *Pool) member(boot uint64) members.Member {
 
 func (p *Pool) speech(boot uint64) Speech { return speechOf(p.member(boot)) }
 
-// SetPeers opens connections to the boots that are new, and closes those to boots that are not named.
+// SetPeers connects to the peers that are new, and disconnects from those that are no longer listed.
 func (p *Pool) SetPeers(peers []node.Peer) {
 	named := make(map[uint64]bool, len(peers))
 	for _, to := range peers {
@@ -155,9 +154,9 @@ func (p *Pool) Close(ctx context.Context) error {
 	return nil
 }
 
-// Connected reports whether the stream for checks to a boot is open.
+// Connected reports whether the connection for checks to the given incarnation of a peer is open.
 func (p *Pool) Connected(boot uint64) bool {
-	l := p.use(boot)
+	l := p.acquireLink(boot)
 	if l == nil {
 		return false
 	}
@@ -169,19 +168,19 @@ func (p *Pool) Connected(boot uint64) bool {
 // not use them after Do has returned.
 type takeBuffers struct {
 	takes    []*bucket.Take
-	replies  []reply
+	replies  []checkResponse
 	answered []bool
 }
 
 var takeBufferPool = sync.Pool{New: func() any { return new(takeBuffers) }}
 
-// Take asks a node to decide takes, and waits for the given time at most. outs[i] is the answer to takes[i].
+// Take forwards takes to a peer, with the timeout within. outs[i] is the outcome of takes[i].
 func (p *Pool) Take(ctx context.Context, within time.Duration, to node.Peer, takes []bucket.Take, outs []bucket.Outcome) {
 	if anyRepeat(takes) && slices.ContainsFunc(takes, p.misreads(to)) {
 		p.takeAtOlder(ctx, within, to, takes, outs)
 		return
 	}
-	l := p.use(to.Boot)
+	l := p.acquireLink(to.Boot)
 	if l == nil {
 		for i := range outs {
 			outs[i] = bucket.Outcome{Err: node.ErrDown}
@@ -221,9 +220,8 @@ func (p *Pool) Take(ctx context.Context, within time.Duration, to node.Peer, tak
 	takeBufferPool.Put(a)
 }
 
-// use returns the link to a boot, or nil if there is none. The caller has to call users.Done when it has
-// finished.
-func (p *Pool) use(boot uint64) *link {
+// acquireLink returns the link to a peer, or nil if there is none. The caller releases it with users.Done.
+func (p *Pool) acquireLink(boot uint64) *link {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	l := p.links[boot]
@@ -256,67 +254,69 @@ func (p *Pool) connect(to node.Peer) {
 	l := p.newLink(to)
 	l.Start()
 	if p.config.Teller != nil {
-		l.telling = p.startTelling(to)
+		l.replication = p.startReplication(to)
 	}
 	p.links[to.Boot] = l
 }
 
 // newLink returns a link that is not started. The caller holds the lock.
 func (p *Pool) newLink(to node.Peer) *link {
-	calls, opened := speechOf(p.listed[to.Boot]).calls(), make(chan struct{})
+	usesGRPC, opened := speechOf(p.listed[to.Boot]).usesGRPC(), make(chan struct{})
 	open := sync.OnceFunc(func() { close(opened) })
-	next := new(draft)
-	return &link{to: to, calls: calls, opened: opened, Mux: mux.New(mux.Config[*bucket.Take, reply]{
-		Open: func(ctx context.Context) (mux.Stream[*bucket.Take, reply], error) {
-			if calls {
-				c, err := p.openCall(ctx, to.Addr, p.speech(to.Boot), p.hello(to.Boot, toAsk))
-				return &askStream{end: c, next: next, opened: time.Now()}, err
+	batch := new(pendingBatch)
+	return &link{to: to, usesGRPC: usesGRPC, opened: opened, Mux: mux.New(mux.Config[*bucket.Take, checkResponse]{
+		Open: func(ctx context.Context) (mux.Stream[*bucket.Take, checkResponse], error) {
+			if usesGRPC {
+				c, err := p.openGRPC(ctx, to.Addr, p.speech(to.Boot), p.hello(to.Boot, forChecks))
+				return &checkStream{checkConn: c, batch: batch, opened: time.Now()}, err
 			}
-			c, err := p.open(ctx, to.Addr, p.speech(to.Boot), p.hello(to.Boot, toAsk))
-			return &askStream{end: c, next: next, opened: time.Now()}, err
+			c, err := p.open(ctx, to.Addr, p.speech(to.Boot), p.hello(to.Boot, forChecks))
+			return &checkStream{checkConn: c, batch: batch, opened: time.Now()}, err
 		},
-		Tag:      next.add,
-		Number:   func(r reply) uint64 { return r.seq },
+		Tag:      batch.add,
+		Number:   func(r checkResponse) uint64 { return r.seq },
 		Linked:   func(t **bucket.Take) bool { return (*t).Linked },
 		MaxBatch: maxChecks,
 		OnState:  func(bool) { open() },
 	})}
 }
 
-// A draft has the questions of the next message of a link. Only the writer of the mux uses it.
-type draft struct{ questions []question }
+// A pendingBatch collects the requests for a link's next message. Only the mux's writing goroutine uses it.
+type pendingBatch struct{ requests []checkRequest }
 
-// add copies a take while its caller still waits. By the time it is encoded, the caller may have given up and reused it.
-func (d *draft) add(t *bucket.Take, number uint64, left time.Duration) *bucket.Take {
-	d.questions = append(d.questions, question{take: *t, seq: number, left: left})
+// add is the mux's Tag function. It copies the take, which is safe to read only now: by the time of Send, its caller may have
+// timed out and reused it. It returns nil, so that the pointer never reaches checkStream.Send.
+func (b *pendingBatch) add(t *bucket.Take, number uint64, left time.Duration) *bucket.Take {
+	b.requests = append(b.requests, checkRequest{take: *t, seq: number, timeout: left})
 	return nil
 }
 
-// An askStream is the stream of a mux: the end of a connection for checks at the node that asks.
-type askStream struct {
-	end
-	next    *draft
+// A checkStream is the client side of a connection for checks. It implements mux.Stream.
+type checkStream struct {
+	checkConn
+	batch   *pendingBatch
 	opened  time.Time
-	replies []reply // of the last message; reused for the next
+	replies []checkResponse // buffer for the result of Recv
 }
 
-// Send sends the draft, and empties it.
-func (a *askStream) Send([]*bucket.Take) error {
-	checks := checksToWire(a.next.questions)
-	clear(a.next.questions)
-	a.next.questions = a.next.questions[:0]
+// Send sends the pending batch as one message, and empties it. It ignores its argument, which has only the nil pointers that
+// pendingBatch.add returned to the mux. The takes themselves were copied into the batch.
+func (s *checkStream) Send(_ []*bucket.Take) error {
+	checks := checksToWire(s.batch.requests)
+	clear(s.batch.requests)
+	s.batch.requests = s.batch.requests[:0]
 	defer checks.ReturnToVTPool() // Send has encoded it
-	checks.SentUs = 1 + time.Since(a.opened).Microseconds()
-	return a.end.Send(checks)
+	checks.SentUs = 1 + time.Since(s.opened).Microseconds()
+	return s.checkConn.Send(checks)
 }
 
-func (a *askStream) Recv() ([]reply, error) {
+func (s *checkStream) Recv() ([]checkResponse, error) {
 	outcomes := peerv1.OutcomesFromVTPool()
 	defer outcomes.ReturnToVTPool()
-	if err := a.receive(outcomes); err != nil {
+	if err := s.receive(outcomes); err != nil {
 		return nil, err
 	}
 	var err error
-	a.replies, err = outcomesFromWire(outcomes, a.replies)
-	return a.replies, a.check(err)
+	s.replies, err = outcomesFromWire(outcomes, s.replies)
+	return s.replies, s.countMalformed(err)
 }

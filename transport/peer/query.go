@@ -43,14 +43,14 @@ func (p *Pool) Query(ctx context.Context, of members.Member, request []byte) ([]
 	return response.Json, nil
 }
 
-// answerQuery serves the request of a node that has said hello.
-func (s *Server) answerQuery(conn net.Conn, c *framedConn) {
+// serveQuery is the server side of Pool.Query, after the exchange of hellos.
+func (s *Server) serveQuery(conn net.Conn, c *framedConn) {
 	var request peerv1.Report
 	c.Limit(maxQuery)
 	if conn.SetDeadline(time.Now().Add(queryTimeout)) != nil || c.receive(&request) != nil {
 		return
 	}
-	if response, err := s.config.Query(request.Json); c.check(err) == nil {
-		_ = c.Send(&peerv1.Report{Json: response}) // the other node notices an error as well
+	if response, err := s.config.Query(request.Json); c.countMalformed(err) == nil {
+		_ = c.Send(&peerv1.Report{Json: response}) // a failure shows up at the client
 	}
 }

@@ -5,11 +5,12 @@ import (
 	"time"
 )
 
-// reconnect opens both connections to a boot anew. With broken, checks on the old one would wait in vain.
+// reconnect reopens both connections to a peer. If the old route is broken, it also fails the checks in flight on it, which
+// would otherwise wait for their timeout.
 func (p *Pool) reconnect(ctx context.Context, boot uint64, broken bool) {
 	p.mu.RLock()
-	if l := p.links[boot]; l != nil && l.telling != nil {
-		l.telling.restart()
+	if l := p.links[boot]; l != nil && l.replication != nil {
+		l.replication.restart()
 	}
 	p.mu.RUnlock()
 	if old := p.reopenChecks(ctx, boot); old != nil && broken {
@@ -17,7 +18,7 @@ func (p *Pool) reconnect(ctx context.Context, boot uint64, broken bool) {
 	}
 }
 
-// reopenChecks replaces the connection for checks to a boot, and returns the old link. Checks use that until the new one is
+// reopenChecks replaces the connection for checks to a peer, and returns the old link. Checks use that until the new one is
 // open, so none is lost. It returns nil if the link was dropped or replaced meanwhile.
 func (p *Pool) reopenChecks(ctx context.Context, boot uint64) *link {
 	p.mu.RLock()

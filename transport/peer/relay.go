@@ -42,22 +42,22 @@ func (p *Pool) updateMesh() {
 	p.mesh.SetMembers(all)
 }
 
-// greetRelay does the handshake of a connection for the relay, and reports whether the boot serves it as one.
+// greetRelay does the handshake on a new relay connection, and reports whether the peer supports relaying.
 func (p *Pool) greetRelay(conn net.Conn, boot uint64) (net.Conn, bool, error) {
 	conn, err := p.secureTo(conn, boot)
 	if err != nil {
 		return nil, false, err
 	}
-	hello := p.hello(boot, toAsk)
+	hello := p.hello(boot, forChecks)
 	hello.Relay = true
-	answer, err := exchangeHellos(newFramedConn(conn, p.config.Refused), hello)
+	response, err := exchangeHellos(newFramedConn(conn, p.config.Refused), hello)
 	if err != nil {
 		return nil, false, err
 	}
-	return conn, answer.Relay, answeredBy(boot, answer)
+	return conn, response.Relay, verifyIncarnation(boot, response)
 }
 
-// secureTo does the TLS handshake on a new connection to a boot, if both nodes have a certificate.
+// secureTo does the TLS handshake on a new connection to a peer, if both nodes have a certificate.
 func (p *Pool) secureTo(conn net.Conn, boot uint64) (net.Conn, error) {
 	t, err := p.tlsFor(p.speech(boot), p.config.TLS)
 	if err != nil {
@@ -70,6 +70,6 @@ func (p *Pool) secureTo(conn net.Conn, boot uint64) (net.Conn, error) {
 func (s *Server) serveRelay(boot uint64, conn net.Conn, from remote) {
 	err := s.mesh.Serve(boot, conn)
 	if errors.Is(err, relay.ErrProtocol) || errors.Is(err, frame.ErrMalformed) || errors.Is(err, frame.ErrTooLong) {
-		_ = from.check(err)
+		_ = from.countMalformed(err)
 	}
 }

@@ -26,18 +26,18 @@ func transfer(t *testing.T, from, into any) {
 func TestReusedChecksKeepNothing(t *testing.T) {
 	plain := limit(t, 1, 1, 5)
 	locking, _ := plain.WithOptions(bucket.Options{MaxWait: time.Minute, Lockout: time.Hour})
-	var rich, bare []question
+	var rich, bare []checkRequest
 	for i, take := range []bucket.Take{
 		{Name: "a", Key: "first", Limit: locking, Version: 3, Cost: 1, MaxWait: time.Second, Planned: true, Plan: "pro", AnchorDay: 4},
 		{Name: "b", Key: "second", Limit: plain, Cost: 2, Charge: true, Replace: true, ID: bucket.OpID{Stream: 1, Seq: 2}, Age: 5},
 		{Name: "a", Key: "third", Limit: locking, Period: 7, Lease: bucket.LeaseID{1}, ID: bucket.OpID{Stream: 3, Seq: 4}},
 		{Name: "b", Key: "fourth", Limit: plain, DryCost: 3},
 	} {
-		rich = append(rich, question{take: take, seq: uint64(i), left: time.Second})
-		bare = append(bare, question{take: bucket.Take{Name: "c", Limit: plain}, seq: uint64(i), left: time.Minute})
+		rich = append(rich, checkRequest{take: take, seq: uint64(i), timeout: time.Second})
+		bare = append(bare, checkRequest{take: bucket.Take{Name: "c", Limit: plain}, seq: uint64(i), timeout: time.Minute})
 	}
 	var received peerv1.Checks
-	for _, sent := range [][]question{rich, bare, rich[1:], bare[:1], rich[:1], bare, rich} {
+	for _, sent := range [][]checkRequest{rich, bare, rich[1:], bare[:1], rich[:1], bare, rich} {
 		w := checksToWire(sent)
 		transfer(t, w, &received)
 		w.ReturnToVTPool()
@@ -48,13 +48,13 @@ func TestReusedChecksKeepNothing(t *testing.T) {
 }
 
 func TestReusedOutcomesKeepNothing(t *testing.T) {
-	rich := []reply{
+	rich := []checkResponse{
 		{1, bucket.Outcome{Decision: bucket.Decision{Allowed: true, Wait: 7}, Usage: bucket.Usage{Used: 3, Period: 9}}},
 		{2, bucket.Outcome{Decision: bucket.Decision{Burst: 5, RetryAfter: 8, LockedFor: 8}}},
 	}
-	bare := []reply{{seq: 3}, {seq: 4}}
+	bare := []checkResponse{{seq: 3}, {seq: 4}}
 	var received peerv1.Outcomes
-	for _, sent := range [][]reply{rich, bare, rich[1:], bare[:1], rich} {
+	for _, sent := range [][]checkResponse{rich, bare, rich[1:], bare[:1], rich} {
 		w := newOutcomes()
 		for i := range sent {
 			w.add(sent[i].seq, &sent[i].outcome)

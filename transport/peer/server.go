@@ -29,46 +29,47 @@ import (
 	"github.com/tokenring/tokenring/transport/internal/relay"
 )
 
-// A Decider decides checks for other nodes: outs[i] is the outcome of takes[i]. If Take returns
-// bucket.ErrFrozen for a check, its partition cannot decide for a moment, and Later waits until it can.
+// A Decider decides checks for other nodes: outs[i] is the outcome of takes[i]. Take gives bucket.ErrFrozen for a check whose
+// partition is briefly frozen, as during a handover. Later waits for such partitions, and then decides.
 type Decider interface {
 	Take(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome)
 	Later(ctx context.Context, takes []bucket.Take, outs []bucket.Outcome)
 }
 
-// ServerConfig describes the node that answers.
+// ServerConfig configures the server on a node's peer port.
 type ServerConfig struct {
 	ID      string
 	Boot    uint64
 	Decider Decider
-	Hearer  Hearer      // receives notes; nil refuses streams of notes
+	Hearer  Hearer      // reads the replication streams; nil refuses them
 	TLS     *tls.Config // the same as in PoolConfig
 	// AcceptPlain also serves nodes that have no certificate, in plain TCP.
 	AcceptPlain bool
-	Refused     *refusals.Log         // counts and logs messages that no correct node sends; may be nil
-	Origin      func() members.Origin // of this node, for nodes that look for their cluster; nil tells nothing
+	Refused     *refusals.Log         // counts and logs invalid messages; may be nil
+	Origin      func() members.Origin // how this node found its cluster, for nodes that are looking for theirs; may be nil
 	Reached     func()                // called when another node has connected; may be nil
-	// Report says what this node has done, or with a limit only which keys that has denied most. With nil, the
-	// node does not tell.
+	// Report returns this node's activity report or, if limit is set, only that limit's most denied keys. With nil, requests
+	// are refused.
 	Report func(limit string) report.Report
 	Usage  UsageReader // nil refuses requests for usage
-	// Turn waits for a turn to edit limits, and returns a message with this node's edits of the scope. With nil, requests are refused.
+	// Turn acquires the lock for editing the scope, and returns this node's encoded edits of it. With nil, requests are
+	// refused.
 	Turn func(ctx context.Context, scope limits.ID) (edits []byte, end func(), err error)
 	// Query responds to a request that another node has passed to Pool.Query. With nil, requests are refused.
 	Query func(request []byte) ([]byte, error)
 }
 
-// Server answers other nodes on the peer port.
+// A Server serves other nodes on the peer port.
 type Server struct {
-	config     ServerConfig
-	running    sync.WaitGroup
-	stop       chan struct{}
-	newcomers  *connlimit.Limiter // connections that have not said hello yet
-	places     chan struct{}      // holds one item for each connection that has said hello
-	calls      chan *callConn     // accepted connections over HTTP/2, for the gRPC library
-	grpcServer *grpc.Server       // nil until Start
-	mesh       *relay.Mesh        // nil without EnableRelay
-	reached    atomic.Bool        // another node has connected
+	config       ServerConfig
+	running      sync.WaitGroup
+	stop         chan struct{}
+	pendingConns *connlimit.Limiter // connections whose hello has not arrived yet
+	connSlots    chan struct{}      // semaphore for the connections whose hello has arrived
+	grpcConns    chan *grpcConn     // accepted connections over HTTP/2, for the gRPC library
+	grpcServer   *grpc.Server       // nil until Start
+	mesh         *relay.Mesh        // nil without EnableRelay
+	reached      atomic.Bool        // another node has connected
 
 	mu     sync.Mutex             // guards what follows
 	open   map[io.Closer]struct{} // the listener and all connections
@@ -78,23 +79,23 @@ type Server struct {
 // NewServer returns a server that does not listen yet.
 func NewServer(c ServerConfig) *Server {
 	return &Server{
-		config: c, stop: make(chan struct{}), places: make(chan struct{}, maxConns),
-		calls: make(chan *callConn), open: map[io.Closer]struct{}{},
-		newcomers: connlimit.New(connlimit.Config{Most: maxNewcomers, MostEach: maxNewcomersEach}),
+		config: c, stop: make(chan struct{}), connSlots: make(chan struct{}, maxConns),
+		grpcConns: make(chan *grpcConn), open: map[io.Closer]struct{}{},
+		pendingConns: connlimit.New(connlimit.Config{Most: maxPendingConns, MostEach: maxPendingPerAddr}),
 	}
 }
 
-// maxConns is how many connections that have said hello may be open at once: a cluster of a thousand nodes
-// needs three quarters of them. Any other one waits for its answer until one of them ends, for helloTimeout at most.
+// maxConns limits the open connections whose hello has arrived. A cluster of a thousand nodes needs three quarters of them. A
+// further connection waits up to helloTimeout for a free slot.
 const maxConns = 4096
 
-// Every connection is accepted at once, and most have helloTimeout to say hello. If more connections are
-// silent than nodes ever open at the same time, the others only have shortHelloTimeout. So a client that
-// keeps thousands of silent connections open cannot lock out a node, not even one that shares its address.
-// None is closed at once, because the other node would conclude that this one has gone: see Probe.
+// Every connection is accepted at once, and is pending until its hello arrives. It has helloTimeout for that, or only
+// shortHelloTimeout if more connections are pending than real nodes would open. So a client with thousands of idle connections
+// cannot lock out a node, even one with the same address. No connection is closed at once, because the peer would conclude that
+// this node has exited: see Probe.
 const (
-	maxNewcomers      = 2048 // silent connections that have helloTimeout
-	maxNewcomersEach  = 512  // of them, from one address
+	maxPendingConns   = 2048 // pending connections that get the full helloTimeout
+	maxPendingPerAddr = 512  // the same, per client address
 	helloTimeout      = 2 * time.Second
 	shortHelloTimeout = 200 * time.Millisecond
 )
@@ -102,7 +103,7 @@ const (
 // Start accepts connections on a listener until Close, which closes the listener too.
 func (s *Server) Start(l net.Listener) {
 	s.grpcServer = s.newGRPCServer()
-	s.running.Go(func() { _ = s.grpcServer.Serve(callListener{s.calls, s.stop}) }) // until Close
+	s.running.Go(func() { _ = s.grpcServer.Serve(grpcListener{s.grpcConns, s.stop}) }) // until Close
 	s.serve(l, func() {
 		for {
 			conn, err := l.Accept()
@@ -115,11 +116,10 @@ func (s *Server) Start(l net.Listener) {
 	})
 }
 
-// takePlace waits for one of the maxConns places, for a connection that has said hello. It returns false if
-// none is free within helloTimeout, or if the server is closed.
-func (s *Server) takePlace() bool {
+// acquireConnSlot waits for one of the maxConns slots. It returns false after helloTimeout, or if the server is closed.
+func (s *Server) acquireConnSlot() bool {
 	select {
-	case s.places <- struct{}{}:
+	case s.connSlots <- struct{}{}:
 		return true
 	case <-time.After(helloTimeout):
 	case <-s.stop:
@@ -182,7 +182,7 @@ func (s *Server) Close(context.Context) error {
 // that were refused are already counted and logged.
 func (s *Server) serveConn(conn net.Conn) {
 	timeout := shortHelloTimeout
-	greeted, ok := s.newcomers.Enter(identity.Peer(conn.RemoteAddr()))
+	greeted, ok := s.pendingConns.Enter(identity.Peer(conn.RemoteAddr()))
 	if ok {
 		timeout = helloTimeout
 		greeted = sync.OnceFunc(greeted)
@@ -190,19 +190,19 @@ func (s *Server) serveConn(conn net.Conn) {
 	} else {
 		greeted = func() {}
 	}
-	first, opened := s.begin(conn, timeout)
+	first, opened := s.detectProtocol(conn, timeout)
 	switch {
 	case opened == nil:
-	case first == preface:
-		s.serveCall(opened, timeout, greeted)
+	case first == http2Preface:
+		s.serveGRPC(opened, timeout, greeted)
 	default:
 		s.serveFrames(opened, greeted)
 	}
 }
 
-// begin does the TLS handshake, if the connection needs one, and reads the first bytes, which show the
-// protocol. They can be read again from the connection that it returns, which is nil if that handshake fails.
-func (s *Server) begin(conn net.Conn, timeout time.Duration) (first string, opened net.Conn) {
+// detectProtocol does the TLS handshake if one is needed, and peeks at the first bytes, which distinguish HTTP/2 from frames.
+// The returned connection still yields those bytes. It is nil if the handshake fails.
+func (s *Server) detectProtocol(conn net.Conn, timeout time.Duration) (first string, opened net.Conn) {
 	if tcp, ok := conn.(*net.TCPConn); ok {
 		_ = tcp.SetKeepAliveConfig(keepAlive) // if this fails, gossip notices a dead node, but later
 	}
@@ -213,8 +213,8 @@ func (s *Server) begin(conn net.Conn, timeout time.Duration) (first string, open
 	opened = nonblock.Wrap(conn)
 	plain := s.config.TLS == nil
 	if !plain && s.config.AcceptPlain {
-		first, opened = frame.First(opened, len(preface))
-		plain = !strings.HasPrefix(first, handshake)
+		first, opened = frame.First(opened, len(http2Preface))
+		plain = !strings.HasPrefix(first, tlsFirstByte)
 	}
 	if !plain {
 		secured := tls.Server(opened, overHTTP2(s.config.TLS))
@@ -224,11 +224,11 @@ func (s *Server) begin(conn net.Conn, timeout time.Duration) (first string, open
 		}
 		opened = secured
 	}
-	return frame.First(opened, len(preface))
+	return frame.First(opened, len(http2Preface))
 }
 
-// serveFrames exchanges hellos on a connection that carries frames. It then serves the connection, unless the
-// other node looks for another boot.
+// serveFrames exchanges hellos on a framed connection, and serves the purpose that the client names. It stops after the hellos
+// if the client expects another incarnation.
 func (s *Server) serveFrames(conn net.Conn, greeted func()) {
 	var hello peerv1.Hello
 	c := newFramedConn(conn, s.config.Refused)
@@ -243,36 +243,36 @@ func (s *Server) serveFrames(conn net.Conn, greeted func()) {
 			s.config.Reached()
 		}
 	}
-	if !s.takePlace() {
+	if !s.acquireConnSlot() {
 		return
 	}
-	defer func() { <-s.places }()
-	answer := &peerv1.Hello{Id: s.config.ID, Boot: s.config.Boot, Relay: hello.Relay && s.mesh != nil}
+	defer func() { <-s.connSlots }()
+	response := &peerv1.Hello{Id: s.config.ID, Boot: s.config.Boot, Relay: hello.Relay && s.mesh != nil}
 	if hello.Purpose == peerv1.Purpose_MEET && s.config.Origin != nil {
-		answer.Origin = originToWire(s.config.Origin())
+		response.Origin = originToWire(s.config.Origin())
 	}
-	if c.Send(answer) != nil ||
+	if c.Send(response) != nil ||
 		hello.ToBoot != s.config.Boot || conn.SetReadDeadline(time.Time{}) != nil {
 		return
 	}
 	c.Limit(frame.MaxBytes)
 	switch {
-	case answer.Relay:
+	case response.Relay:
 		s.serveRelay(hello.Boot, conn, c.remote)
-	case hello.Purpose == toAsk:
-		_ = s.answerAll(context.Background(), c)
-	case hello.Purpose == toTell && s.config.Hearer != nil:
+	case hello.Purpose == forChecks:
+		_ = s.serveChecks(context.Background(), c)
+	case hello.Purpose == forReplication && s.config.Hearer != nil:
 		_ = s.config.Hearer.Hear(hello.Boot, incoming{c})
 	case hello.Purpose == peerv1.Purpose_INQUIRE && s.config.Report != nil:
-		s.answerInquiry(conn, c)
+		s.serveInquiry(conn, c)
 	case hello.Purpose == peerv1.Purpose_USAGE && s.config.Usage != nil:
-		s.answerUsage(conn, c)
+		s.serveUsage(conn, c)
 	case hello.Purpose == peerv1.Purpose_TURN && s.config.Turn != nil:
 		s.grantTurn(conn, c)
 	case hello.Purpose == peerv1.Purpose_QUERY && s.config.Query != nil:
-		s.answerQuery(conn, c)
+		s.serveQuery(conn, c)
 	default:
-		_ = c.check(fmt.Errorf("read hello: purpose %d is not served", hello.Purpose))
+		_ = c.countMalformed(fmt.Errorf("read hello: purpose %d is not served", hello.Purpose))
 	}
 }
 

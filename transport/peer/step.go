@@ -26,7 +26,7 @@ func stepsToWire(s *bucket.Steps) *peerv1.Steps {
 		for i := range s.Put {
 			b := &s.Put[i]
 			buckets.add(ruleOf(b), b.Key)
-			w.Details = detailOf(b, i, w.Details)
+			w.Details = appendDetail(b, i, w.Details)
 		}
 		w.Put = buckets.wire
 	}
@@ -64,8 +64,8 @@ func stepsFromWire(w *peerv1.Steps) (*bucket.Steps, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read steps: %w", err)
 	}
-	if len(buckets.by) != put {
-		return nil, fmt.Errorf("read steps: %d buckets for %d steps", len(buckets.by), put)
+	if len(buckets.ruleIndexes) != put {
+		return nil, fmt.Errorf("read steps: %d buckets for %d steps", len(buckets.ruleIndexes), put)
 	}
 	for range put {
 		r, key, err := buckets.next()

@@ -11,19 +11,20 @@ import (
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 )
 
-// A turn to edit limits lasts as long as its connection: see package transport/internal/turns. The side that the other waits for
-// sends a heartbeat, so that a stalled node holds nobody up for long.
+// A turn is a lock for editing limits, held for as long as its connection is open: see package transport/internal/turns. The
+// server sends heartbeats until it grants the lock, and the client while it holds it, so a stalled node blocks nobody for long.
 const (
-	turnBeat    = time.Second
-	turnSilence = 3 * turnBeat
-	maxTurn     = 1 << 20 // bytes; a limit has at most 100 plans
+	turnHeartbeat = time.Second
+	turnTimeout   = 3 * turnHeartbeat
+	maxTurn       = 1 << 20 // bytes; a limit has at most 100 plans
 )
 
-// Turn waits until another node grants a turn, or ctx ends. It returns that node's edits of the scope. The turn lasts until end.
+// Turn acquires the lock for editing the scope from another node, or fails when ctx ends. It returns that node's edits of the
+// scope, and a function that releases the lock.
 func (p *Pool) Turn(ctx context.Context, of members.Member, scope limits.ID) (edits []byte, end func(), err error) {
 	lasting, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer context.AfterFunc(ctx, cancel)()
-	silence := time.AfterFunc(turnBeat, cancel)
+	silence := time.AfterFunc(turnHeartbeat, cancel)
 	defer silence.Stop()
 	c, err := p.open(lasting, of.Peer, speechOf(of), p.hello(of.Boot, peerv1.Purpose_TURN))
 	if err == nil {
@@ -32,19 +33,19 @@ func (p *Pool) Turn(ctx context.Context, of members.Member, scope limits.ID) (ed
 	}
 	var turn peerv1.Turn
 	for err == nil && len(turn.Edits) == 0 {
-		silence.Reset(turnSilence)
+		silence.Reset(turnTimeout)
 		err = c.receive(&turn)
 	}
 	if err != nil {
 		cancel()
 		return nil, nil, fmt.Errorf("ask %s for a turn: %w", of.ID, err)
 	}
-	stop := beat(c, cancel)
+	stop := startHeartbeats(c, cancel)
 	return turn.Edits, func() { cancel(); stop() }, nil
 }
 
-// beat sends heartbeats until stop is called, and calls failed if that does not work.
-func beat(c *framedConn, failed func()) (stop func()) {
+// startHeartbeats sends heartbeats until stop is called. If a send fails, it calls failed and stops.
+func startHeartbeats(c *framedConn, failed func()) (stop func()) {
 	done, ended := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -52,7 +53,7 @@ func beat(c *framedConn, failed func()) (stop func()) {
 			select {
 			case <-done:
 				return
-			case <-time.After(turnBeat):
+			case <-time.After(turnHeartbeat):
 				if c.Send(&peerv1.Turn{}) != nil {
 					failed()
 					return
@@ -63,24 +64,24 @@ func beat(c *framedConn, failed func()) (stop func()) {
 	return func() { close(done); <-ended }
 }
 
-// grantTurn serves the request of a node that has said hello.
+// grantTurn is the server side of Pool.Turn. It holds the lock until the client disconnects or its heartbeats stop.
 func (s *Server) grantTurn(conn net.Conn, c *framedConn) {
-	var asked peerv1.TurnRequest
+	var request peerv1.TurnRequest
 	c.Limit(maxUsageRequest)
-	if conn.SetReadDeadline(time.Now().Add(turnSilence)) != nil || c.receive(&asked) != nil {
+	if conn.SetReadDeadline(time.Now().Add(turnTimeout)) != nil || c.receive(&request) != nil {
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	stop := beat(c, cancel)
-	edits, end, err := s.config.Turn(ctx, limits.ID{Limit: asked.Limit, Key: string(asked.Key)})
+	stop := startHeartbeats(c, cancel)
+	edits, end, err := s.config.Turn(ctx, limits.ID{Limit: request.Limit, Key: string(request.Key)})
 	stop()
 	if err != nil {
 		return
 	}
 	defer end()
 	for err = c.Send(&peerv1.Turn{Edits: edits}); err == nil; err = c.receive(new(peerv1.Turn)) {
-		if conn.SetReadDeadline(time.Now().Add(turnSilence)) != nil {
+		if conn.SetReadDeadline(time.Now().Add(turnTimeout)) != nil {
 			return
 		}
 	}

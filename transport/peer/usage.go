@@ -24,7 +24,7 @@ type UsageReader interface {
 	Read(usage.Request) (usage.Response, error)
 }
 
-// ID returns the id of the node with this boot, or "" if SetPeers has not named it.
+// ID returns the node id of the peer with this incarnation, or "" if SetPeers has not listed it.
 func (p *Pool) ID(boot uint64) string { return p.peer(boot).ID }
 
 func (p *Pool) peer(boot uint64) node.Peer {
@@ -36,7 +36,8 @@ func (p *Pool) peer(boot uint64) node.Peer {
 	return node.Peer{}
 }
 
-// Usage asks an owner for rows of an export. It opens a connection of its own, so that no check queues behind the response.
+// Usage fetches rows of a usage report from their owner. It opens its own connection, so that no check queues behind the
+// response.
 func (p *Pool) Usage(ctx context.Context, boot uint64, req usage.Request) (resp usage.Response, err error) {
 	to, speech := p.peer(boot), p.speech(boot)
 	switch {
@@ -58,22 +59,22 @@ func (p *Pool) Usage(ctx context.Context, boot uint64, req usage.Request) (resp 
 	switch {
 	case err == nil:
 		resp, err = usageFromWire(&wire, &req)
-		return resp, c.check(err)
+		return resp, c.countMalformed(err)
 	case ctx.Err() != nil:
 		return resp, node.ErrLate // the connection's own error only says that it was closed
 	}
 	return resp, fmt.Errorf("request usage: %w", err)
 }
 
-// answerUsage serves the request of a node that has said hello.
-func (s *Server) answerUsage(conn net.Conn, c *framedConn) {
+// serveUsage is the server side of Pool.Usage, after the exchange of hellos.
+func (s *Server) serveUsage(conn net.Conn, c *framedConn) {
 	var wire peerv1.UsageRequest
 	c.Limit(maxUsageRequest)
 	if conn.SetReadDeadline(time.Now().Add(usageTimeout)) != nil || c.receive(&wire) != nil {
 		return
 	}
-	if resp, err := s.config.Usage.Read(usageRequestFromWire(&wire)); c.check(err) == nil {
-		_ = c.Send(usageToWire(&resp)) // the other node notices an error as well
+	if resp, err := s.config.Usage.Read(usageRequestFromWire(&wire)); c.countMalformed(err) == nil {
+		_ = c.Send(usageToWire(&resp)) // a failure shows up at the client
 	}
 }
 

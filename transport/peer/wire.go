@@ -1,46 +1,42 @@
-// Package peer lets the nodes of a cluster ask each other for decisions, and move buckets between them. A
-// node asks with a Pool, and answers with a Server on its peer port.
+// Package peer is the protocol by which the nodes of a cluster forward checks and replicate buckets. A Pool is the client side,
+// and a Server listens on the peer port.
 //
-// Each node opens two connections to every other one. On the first it asks: it sends checks, and the other
-// node sends back their outcomes. On the second it tells: it sends notes, which say which node holds which
-// partition or carry buckets, and the other node acknowledges them. So transfers of buckets do not delay
-// checks.
+// Each node opens two connections to every other one, so that bucket transfers do not delay checks. The first carries checks
+// and their outcomes. The second is the replication stream: it carries ownership messages and buckets (replication.Note), which
+// the receiver acknowledges.
 //
-//	asker: Pool ──> mux, one for each other boot ── checks over gRPC ──> Server ── Node.Take
-//	                        <── outcomes ──────────────────────────────────┘
+//	checks:       Pool.Take ──> mux, one per peer ── checks over gRPC ──> Server ──> Node.Take
+//	                                              <───── outcomes ───────
 //
-//	teller: Keeper.Tell ── notes in frames ──> Server ── Keeper.Hear
-//	                   <── how many were dealt with ──┘
+//	replication:  Keeper.Tell ── messages in frames ──> Server ──> Keeper.Hear
+//	                          <── acknowledgements ────
 //
-// Both connections begin with a hello from each side. The node that opens a connection names the boot that it
-// looks for. The other node answers with its own boot, and ends the connection if that is a different one. So
-// messages for a node that has died never reach the node that took over its address. With a hello, a starting
-// node also finds out whether another one runs under its id. A closed connection means that a node has gone,
-// so the gRPC library is told never to close one by itself.
+// Both connections begin with a hello message from each side. A hello has the sender's incarnation, a random number that
+// identifies one run of a node and is called boot in the code. The client also names the incarnation that it expects, and the
+// server closes the connection if its own differs. So messages for a dead node never reach a node that took over its address. A
+// starting node also uses hellos to find out whether its id is in use. Peers take a closed connection as a sign that the node
+// has exited, so the gRPC library is configured never to close one by itself.
 //
 // With EnableRelay, a node opens a third connection to every other one, and the first two pass through other nodes while
 // their link is broken or slow: see package transport/internal/relay.
 //
-// Most of the time goes into waking processes, which takes 10 µs, while a decision takes 0.1 µs. So checks
-// travel together, in messages that have a column for each field. gRPC costs a single caller a quarter of its
-// latency, and hardly anything under load.
+// Waking a process takes 10 µs, while a decision takes 0.1 µs. So checks are batched, in messages that have a column for each
+// field. gRPC accounts for a quarter of a single caller's latency, and for hardly any under load.
 //
 // # Versions
 //
-// Nodes of different releases form one cluster. Each node says in gossip which versions of this protocol it
-// speaks (members.MinProtocol to members.MaxProtocol), and two nodes use the highest that both know (Speech).
-// Until gossip has said it, a node uses version 3, in which checks travel in frames. To change the messages
-// between nodes:
+// Nodes of different releases can form one cluster. Each node gossips the protocol versions that it supports, which package
+// node/protocol lists, and two nodes use the highest that both have (see [Speech]). Until gossip has reported a peer's
+// versions, a node uses version 3, which sends checks in length-prefixed frames instead of gRPC. To change the messages:
 //
 //   - A field that an older node may ignore is added to its message in peer.proto, and sent to all nodes.
-//   - A field that must be understood, or a new message, needs a new version: add one to members.MaxProtocol,
-//     say there what is new, and send it only to members whose Protocol is as high. Answer older ones as
-//     before.
+//   - A field that must be understood, or a new message, needs a new version: add a constant for the feature to
+//     node/protocol, and use it only with members whose Protocol is at least that. Serve older ones as before.
 //   - A new field in an edit of limits is a special case, because all members pass edits on. Nodes of version
 //     3 drop fields that they do not know and pass on the rest. So the field may be written only once
 //     Members.Older returns no ids: see package limits.
 //
-// make upgrade runs every release beside the current program.
+// make upgrade runs every release beside the current binary.
 //
 // Stability: this package is a building block of Tokenring. Its exported names keep working, but most programs should start with
 // [github.com/tokenring/tokenring/transport/client] to call a cluster, or [github.com/tokenring/tokenring/transport/embedded] to run a node.
@@ -63,38 +59,38 @@ import (
 const (
 	maxName    = 128     // bytes of a node's id, and of a limit's name as part of the name of a bucket
 	maxAddr    = 300     // bytes of an address; a DNS name has at most 253
-	maxCounter = 1 << 62 // of an epoch
+	maxCounter = 1 << 62 // highest counter of an ownership epoch
 	maxHello   = 1 << 10 // bytes of the first message, which comes before the sender is known
-	maxChecks  = 512     // in a message, and so in a batch of the mux
-	maxBuckets = 4096    // in a message; package replication sends an eighth of that
+	maxChecks  = 512     // checks in a message, and so in a batch of the mux
+	maxBuckets = 4096    // buckets in a message; package replication sends an eighth of that
 
 	// maxParts is how many partitions a message may name. Nearly all messages name each partition once at
 	// most.
 	maxParts = 2 * ring.Partitions
 )
 
-// A question is a take on its way to another node.
-type question struct {
-	take bucket.Take
-	seq  uint64        // number of the question, which its reply repeats
-	left time.Duration // for the answer
+// A checkRequest is a check that is forwarded to another node.
+type checkRequest struct {
+	take    bucket.Take
+	seq     uint64        // sequence number, which the response echoes
+	timeout time.Duration // how much longer the caller waits, as of sending
 }
 
-// A reply is the outcome of the question with the same number.
-type reply struct {
+// A checkResponse is the outcome of the checkRequest with the same seq.
+type checkResponse struct {
 	seq     uint64
 	outcome bucket.Outcome
 }
 
-// checksToWire returns a message from the pool, to which the caller may return it.
-func checksToWire(questions []question) *peerv1.Checks {
+// checksToWire encodes requests into a pooled message, which the caller may release with ReturnToVTPool.
+func checksToWire(requests []checkRequest) *peerv1.Checks {
 	w := peerv1.ChecksFromVTPool()
 	buckets := bucketsWriter{wire: peerv1.BucketsFromVTPool()}
-	for i := range questions {
-		q := &questions[i]
-		buckets.add(rule{name: q.take.Name, limit: q.take.Limit, version: q.take.Version, choice: choiceOf(&q.take)}, q.take.Key)
+	for i := range requests {
+		q := &requests[i]
+		buckets.add(rule{name: q.take.Name, limit: q.take.Limit, version: q.take.Version, takeOptions: takeOptionsOf(&q.take)}, q.take.Key)
 		w.Seqs, w.Costs = append(w.Seqs, q.seq), append(w.Costs, q.take.Cost)
-		w.BudgetsUs = append(w.BudgetsUs, uint32(min(q.left.Microseconds(), math.MaxUint32)))
+		w.BudgetsUs = append(w.BudgetsUs, uint32(min(q.timeout.Microseconds(), math.MaxUint32)))
 		if q.take.Charge {
 			w.Charged = append(w.Charged, uint32(i))
 		}
@@ -115,36 +111,36 @@ func checksToWire(questions []question) *peerv1.Checks {
 		}
 	}
 	w.Buckets = buckets.wire
-	writeIDs(w, questions)
+	writeOptionalColumns(w, requests)
 	return w
 }
 
-// checksFromWire reads checks into the given slices. If a single check is not valid, its error is in wrong,
-// at the same position. The returned error means that the whole message does not follow the protocol.
-func checksFromWire(w *peerv1.Checks, into []question, wrong []error) ([]question, []error, error) {
+// checksFromWire decodes a message, reusing the given slices. If check i is invalid, errs[i] says why. The last result is an
+// error only if the message as a whole is malformed.
+func checksFromWire(w *peerv1.Checks, into []checkRequest, errs []error) ([]checkRequest, []error, error) {
 	buckets, err := readBuckets(w.GetBuckets())
 	if err != nil {
 		return nil, nil, err
 	}
-	n := len(buckets.by)
+	n := len(buckets.ruleIndexes)
 	if n > maxChecks || len(w.GetSeqs()) != n || len(w.GetCosts()) != n || len(w.GetBudgetsUs()) != n {
 		return nil, nil, fmt.Errorf("%d checks with %d numbers, %d costs and %d budgets: expected as many of each, at most %d",
 			n, len(w.GetSeqs()), len(w.GetCosts()), len(w.GetBudgetsUs()), maxChecks)
 	}
-	into, wrong = into[:0], wrong[:0]
+	into, errs = into[:0], errs[:0]
 	for i := range n {
-		q := question{seq: w.Seqs[i], left: time.Duration(w.BudgetsUs[i]) * time.Microsecond}
+		q := checkRequest{seq: w.Seqs[i], timeout: time.Duration(w.BudgetsUs[i]) * time.Microsecond}
 		r, key, err := buckets.next()
 		switch cost := w.Costs[i]; {
 		case err != nil:
-		case q.left == 0:
+		case q.timeout == 0:
 			err = errExpired
 		case (cost > bucket.MaxCost || cost < -bucket.MaxCost) && cost != bucket.Reset && cost != bucket.Unlock:
 			err = fmt.Errorf("cost %d is out of range", cost)
 		default:
 			q.take = r.take(key, cost)
 		}
-		into, wrong = append(into, q), append(wrong, err)
+		into, errs = append(into, q), append(errs, err)
 	}
 	leases, err := readLeaseIDs(w.GetLeases(), len(w.GetLeased()))
 	if err != nil {
@@ -175,13 +171,13 @@ func checksFromWire(w *peerv1.Checks, into []question, wrong []error) ([]questio
 	for i, at := range w.GetLeased() {
 		into[at].take.Lease = leases[i]
 	}
-	return into, wrong, readIDs(w, into)
+	return into, errs, readOptionalColumns(w, into)
 }
 
-// outcomes collects the answers to the checks of a message.
+// outcomes builds the response to a message of checks.
 type outcomes struct{ wire *peerv1.Outcomes }
 
-// newOutcomes takes a message from the pool, to which answerer.send returns it.
+// newOutcomes uses a pooled message, which checkHandler.send releases.
 func newOutcomes() outcomes { return outcomes{peerv1.OutcomesFromVTPool()} }
 
 func (o outcomes) add(seq uint64, out *bucket.Outcome) {
@@ -189,7 +185,7 @@ func (o outcomes) add(seq uint64, out *bucket.Outcome) {
 	if out.Err != nil {
 		undecided := &peerv1.Undecided{Seq: seq, Error: out.Err.Error(), BelowMinNodes: errors.Is(out.Err, node.ErrBelowMinNodes)}
 		undecided.Exhausted = out.Exhausted
-		// An older node takes it for the minimum, and so neither fails open nor opens its breaker.
+		// Older nodes do not know Full. BelowMinNodes keeps them from failing open, and from opening their circuit breaker.
 		if errors.Is(out.Err, bucket.ErrFull) {
 			undecided.Full, undecided.BelowMinNodes = true, true
 		}
@@ -232,7 +228,7 @@ func (o outcomes) add(seq uint64, out *bucket.Outcome) {
 	w.ResetsAfterNs = append(w.ResetsAfterNs, int64(out.ResetAfter))
 }
 
-// appendSparse writes a row of a column that ends with its last value above 0. sparseRow reads it.
+// appendSparse sets a row of a column whose trailing zeros are omitted. sparseRow reads it.
 func appendSparse[T ~int64](column []int64, row int, value T) []int64 {
 	if value <= 0 {
 		return column
@@ -252,8 +248,8 @@ type undecidedError string
 
 func (e undecidedError) Error() string { return "undecided: " + string(e) }
 
-// outcomesFromWire reads replies into the given slice.
-func outcomesFromWire(w *peerv1.Outcomes, into []reply) ([]reply, error) {
+// outcomesFromWire decodes a message of responses, reusing the given slice.
+func outcomesFromWire(w *peerv1.Outcomes, into []checkResponse) ([]checkResponse, error) {
 	n := len(w.GetSeqs())
 	if n > maxChecks || len(w.GetUndecided()) > maxChecks {
 		return nil, fmt.Errorf("read outcomes: %d are decided and %d undecided: expected at most %d of each",
@@ -267,10 +263,10 @@ func outcomesFromWire(w *peerv1.Outcomes, into []reply) ([]reply, error) {
 	for i, seq := range w.GetSeqs() {
 		if w.Bursts[i] > math.MaxInt64 || w.Remaining[i] > w.Bursts[i] ||
 			w.RetriesAfterNs[i] < int64(bucket.Never) || w.ResetsAfterNs[i] < int64(bucket.Never) {
-			into = append(into, reply{seq, bucket.Outcome{Err: undecidedError("the answer is out of range")}})
+			into = append(into, checkResponse{seq, bucket.Outcome{Err: undecidedError("the answer is out of range")}})
 			continue
 		}
-		into = append(into, reply{seq, bucket.Outcome{Decision: bucket.Decision{
+		into = append(into, checkResponse{seq, bucket.Outcome{Decision: bucket.Decision{
 			Allowed: w.Allowed[i], Burst: int64(w.Bursts[i]), Remaining: int64(w.Remaining[i]),
 			RetryAfter: time.Duration(w.RetriesAfterNs[i]), ResetAfter: time.Duration(w.ResetsAfterNs[i]),
 			Wait: min(sparseRow(w.WaitsNs, i), bucket.LongestWait), LockedFor: sparseRow(w.LockedForNs, i),
@@ -294,13 +290,13 @@ func outcomesFromWire(w *peerv1.Outcomes, into []reply) ([]reply, error) {
 	mark(into, w.GetWithheld(), func(o *bucket.Outcome) { o.Withheld = true })
 	mark(into, w.GetPaused(), func(o *bucket.Outcome) { o.Paused = true })
 	for _, u := range w.GetUndecided() {
-		into = append(into, reply{u.GetSeq(), bucket.Outcome{Err: undecidedFromWire(u), Exhausted: u.GetExhausted()}})
+		into = append(into, checkResponse{u.GetSeq(), bucket.Outcome{Err: undecidedFromWire(u), Exhausted: u.GetExhausted()}})
 	}
 	return into, nil
 }
 
 // mark calls set for the outcomes at the given positions. It skips those that are out of range.
-func mark(replies []reply, positions []uint32, set func(*bucket.Outcome)) {
+func mark(replies []checkResponse, positions []uint32, set func(*bucket.Outcome)) {
 	for _, at := range positions {
 		if below(at, len(replies)) {
 			set(&replies[at].outcome)
@@ -308,7 +304,7 @@ func mark(replies []reply, positions []uint32, set func(*bucket.Outcome)) {
 	}
 }
 
-// customerFromWire returns nil for one that is out of range.
+// customerFromWire decodes a key's plan and billing day. It returns nil if a field is out of range.
 func customerFromWire(w *peerv1.Customer) *bucket.Customer {
 	if max(len(w.GetPlan()), len(w.GetNamed())) > maxName || w.GetAnchorDay() > bucket.MaxAnchorDay {
 		return nil
@@ -337,5 +333,5 @@ func undecidedFromWire(u *peerv1.Undecided) error {
 	return &node.MovedError{To: to}
 }
 
-// below reports whether a number of a message is below n. As an int of 32 bits, a large one would be negative.
+// below reports whether number < n. It compares in 64 bits, since a large uint32 would be negative as a 32-bit int.
 func below(number uint32, n int) bool { return int64(number) < int64(n) }

@@ -31,7 +31,7 @@ func TestAckWatch(t *testing.T) {
 		w.send()
 		w.timer.Stop() // as in a pause of the process
 		time.Sleep(2 * ackOverdue)
-		w.ring()
+		w.onTimeout()
 		want("after a pause of this process", 0, 0)
 		want("a whole wait after it", ackOverdue, 1)
 		w.stop()

@@ -19,18 +19,17 @@ import (
 
 // Purposes of a connection. The node that opens it names one in its hello.
 const (
-	toAsk  = peerv1.Purpose_ASK
-	toTell = peerv1.Purpose_TELL
+	forChecks      = peerv1.Purpose_ASK
+	forReplication = peerv1.Purpose_TELL
 )
 
-var errOtherBoot = errors.New("another boot answers")
+var errOtherIncarnation = errors.New("another boot answers")
 
 // keepAlive detects nodes that have vanished without closing their connections.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: 5 * time.Second, Count: 2}
 
-// errNotInGossip is returned for a node that other nodes have already named and gossip has not. Until gossip
-// says whether the node has a certificate, this node does not know whether to use TLS. If it guessed wrong,
-// the other one would count it as an intruder.
+// errNotInGossip is returned for a peer that is known from other nodes' messages, but not yet from gossip. Only gossip says
+// whether the peer uses TLS, and it would count a connection with the wrong guess as unauthorized.
 var errNotInGossip = errors.New("gossip has not said yet whether the node has a certificate")
 
 // tlsFor returns the TLS settings for a connection to a node: t if both nodes have a certificate, and otherwise nil.
@@ -54,7 +53,7 @@ func (p *Pool) dialTCP(ctx context.Context, addr string) (net.Conn, error) {
 	return nonblock.Wrap(tcp), nil
 }
 
-// dial connects to the peer port of a boot, through a relay if the link is broken. The connection ends with ctx.
+// dial connects to a node's peer port, through a relay if the direct link is broken. The connection closes when ctx ends.
 func (p *Pool) dial(ctx context.Context, boot uint64, addr string, s Speech, t *tls.Config) (net.Conn, error) {
 	t, err := p.tlsFor(s, t)
 	if err != nil {
@@ -86,7 +85,7 @@ func secureClient(raw net.Conn, t *tls.Config) (net.Conn, error) {
 	return conn, nil
 }
 
-// open connects to a boot for messages in frames, and exchanges hellos. The connection ends with ctx.
+// open opens a framed connection to a peer, and exchanges hellos. The connection closes when ctx ends.
 func (p *Pool) open(ctx context.Context, addr string, s Speech, hello *peerv1.Hello) (*framedConn, error) {
 	conn, err := p.dial(ctx, hello.ToBoot, addr, s, p.config.TLS)
 	if err != nil {
@@ -101,12 +100,12 @@ func (p *Pool) open(ctx context.Context, addr string, s Speech, hello *peerv1.He
 }
 
 func greet(c *framedConn, hello *peerv1.Hello) error {
-	answer, err := exchangeHellos(c, hello)
+	response, err := exchangeHellos(c, hello)
 	if err != nil {
 		return err
 	}
 	c.Limit(frame.MaxBytes)
-	return answeredBy(hello.ToBoot, answer)
+	return verifyIncarnation(hello.ToBoot, response)
 }
 
 func exchangeHellos(c *framedConn, hello *peerv1.Hello) (*peerv1.Hello, error) {
@@ -114,17 +113,17 @@ func exchangeHellos(c *framedConn, hello *peerv1.Hello) (*peerv1.Hello, error) {
 		return nil, fmt.Errorf("send hello: %w", err)
 	}
 	c.Limit(maxHello)
-	var answer peerv1.Hello
-	if err := c.receive(&answer); err != nil {
+	var response peerv1.Hello
+	if err := c.receive(&response); err != nil {
 		return nil, fmt.Errorf("receive hello: %w", err)
 	}
-	return &answer, nil
+	return &response, nil
 }
 
-// answeredBy returns an error unless the answer comes from the given boot.
-func answeredBy(boot uint64, answer *peerv1.Hello) error {
-	if answer.Boot != boot {
-		return fmt.Errorf("receive hello: %w: %x instead of %x", errOtherBoot, answer.Boot, boot)
+// verifyIncarnation returns an error unless a hello comes from the expected incarnation.
+func verifyIncarnation(boot uint64, response *peerv1.Hello) error {
+	if response.Boot != boot {
+		return fmt.Errorf("receive hello: %w: %x instead of %x", errOtherIncarnation, response.Boot, boot)
 	}
 	return nil
 }
@@ -133,8 +132,7 @@ func (p *Pool) hello(to uint64, purpose peerv1.Purpose) *peerv1.Hello {
 	return &peerv1.Hello{Id: p.config.ID, Boot: p.config.Boot, ToBoot: to, Purpose: purpose}
 }
 
-// Probe finds out which node answers on the peer port of a member. It may be another boot than that of the
-// member.
+// Probe finds out which node listens on a member's peer port. That may be another incarnation, as after a restart.
 func (p *Pool) Probe(ctx context.Context, m members.Member) (members.Resident, members.Verdict) {
 	r, v := p.probe(ctx, m.Peer, m.Boot, speechOf(m))
 	if v == members.Unknown && p.config.AcceptPlain {
@@ -146,9 +144,8 @@ func (p *Pool) Probe(ctx context.Context, m members.Member) (members.Resident, m
 	return r, v
 }
 
-// probe returns Gone if the port refuses connections, if another boot answers, or if two connections are closed
-// at once without an answer. A node with too many silent connections also closes them without an answer, but
-// not before shortHelloTimeout.
+// probe returns Gone if the port refuses connections, if another incarnation responds, or if two connections in a row are
+// closed at once without a hello. An overloaded node also closes connections without a hello, but not before shortHelloTimeout.
 func (p *Pool) probe(ctx context.Context, addr string, boot uint64, s Speech) (members.Resident, members.Verdict) {
 	ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
 	defer cancel()
@@ -157,16 +154,16 @@ func (p *Pool) probe(ctx context.Context, addr string, boot uint64, s Speech) (m
 		isClosed := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 		return isClosed && time.Since(begin) < shortHelloTimeout
 	}
-	answer, err := p.meet(ctx, boot, addr, s)
-	if isClosedAtOnce(err) { // the network may have reset this connection too
+	response, err := p.fetchHello(ctx, boot, addr, s)
+	if isClosedAtOnce(err) { // try again, since the reset may have come from the network
 		begin = time.Now()
-		answer, err = p.meet(ctx, boot, addr, s)
+		response, err = p.fetchHello(ctx, boot, addr, s)
 	}
 	switch {
-	case err == nil && answer.Boot == boot:
-		return residentFromWire(answer), members.Alive
+	case err == nil && response.Boot == boot:
+		return residentFromWire(response), members.Alive
 	case err == nil:
-		return residentFromWire(answer), members.Gone
+		return residentFromWire(response), members.Gone
 	case errors.Is(err, secure.ErrStranger):
 		return members.Resident{}, members.Stranger
 	case ctx.Err() != nil:
@@ -177,8 +174,8 @@ func (p *Pool) probe(ctx context.Context, addr string, boot uint64, s Speech) (m
 	return members.Resident{}, members.Unknown
 }
 
-// meet returns the hello of the node that answers at the address of a boot.
-func (p *Pool) meet(ctx context.Context, boot uint64, addr string, s Speech) (*peerv1.Hello, error) {
+// fetchHello returns the hello of whichever node listens at addr.
+func (p *Pool) fetchHello(ctx context.Context, boot uint64, addr string, s Speech) (*peerv1.Hello, error) {
 	conn, err := p.dial(ctx, boot, addr, s, p.config.TLS)
 	if err != nil {
 		return nil, err

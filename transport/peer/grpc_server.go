@@ -25,33 +25,33 @@ import (
 	"github.com/tokenring/tokenring/transport/secure"
 )
 
-// A callConn is a connection over HTTP/2. The gRPC library serves one call on it.
-type callConn struct {
+// A grpcConn is an accepted HTTP/2 connection, on which the gRPC library serves a single streaming call.
+type grpcConn struct {
 	net.Conn
-	greeted func()        // called once the hello of the call has arrived
-	ended   chan struct{} // closed when the connection is closed
-	left    atomic.Bool   // reading has failed: mostly, the other node has closed the connection
-	calls   sync.Once     // done by the first call; any other is refused
-	closing sync.Once
+	greeted    func()        // called once the hello of the call has arrived
+	ended      chan struct{} // closed when the connection is closed
+	readFailed atomic.Bool   // usually because the peer has closed the connection
+	calls      sync.Once     // done by the first call; any other is refused
+	closing    sync.Once
 }
 
-func (c *callConn) Read(into []byte) (int, error) {
+func (c *grpcConn) Read(into []byte) (int, error) {
 	n, err := c.Conn.Read(into)
 	if err != nil {
-		c.left.Store(true)
+		c.readFailed.Store(true)
 	}
 	return n, err
 }
 
 // Close closes the connection. The gRPC library calls it as well.
-func (c *callConn) Close() error {
+func (c *grpcConn) Close() error {
 	err := c.Conn.Close()
 	c.closing.Do(func() { close(c.ended) })
 	return err
 }
 
-// AuthType makes a callConn a credentials.AuthInfo, which the library passes on to the handler of the call.
-func (*callConn) AuthType() string { return "hello" }
+// AuthType makes a grpcConn a credentials.AuthInfo, which the library passes on to the handler of the call.
+func (*grpcConn) AuthType() string { return "hello" }
 
 // noHandshake tells the gRPC library to use a connection as it is. If it uses TLS, its handshake is already
 // over.
@@ -60,7 +60,7 @@ type noHandshake struct {
 }
 
 func (noHandshake) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	c, ok := conn.(*callConn)
+	c, ok := conn.(*grpcConn)
 	if !ok {
 		return nil, nil, fmt.Errorf("serve %T: expected a connection of the peer port", conn)
 	}
@@ -69,13 +69,13 @@ func (noHandshake) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInf
 
 func (a noHandshake) Clone() credentials.TransportCredentials { return a }
 
-// A callListener passes connections of the peer port on to the gRPC library.
-type callListener struct {
-	conns <-chan *callConn
+// A grpcListener passes connections of the peer port on to the gRPC library.
+type grpcListener struct {
+	conns <-chan *grpcConn
 	stop  <-chan struct{}
 }
 
-func (h callListener) Accept() (net.Conn, error) {
+func (h grpcListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-h.conns:
 		return c, nil
@@ -84,8 +84,8 @@ func (h callListener) Accept() (net.Conn, error) {
 	}
 }
 
-func (callListener) Close() error   { return nil } // the server closes stop instead
-func (callListener) Addr() net.Addr { return &net.TCPAddr{} }
+func (grpcListener) Close() error   { return nil } // the server closes stop instead
+func (grpcListener) Addr() net.Addr { return &net.TCPAddr{} }
 
 // newGRPCServer returns the gRPC server for the checks of other nodes. It never closes a connection because
 // of its age, silence or pings: the other node would conclude that this one has gone.
@@ -95,7 +95,7 @@ func (s *Server) newGRPCServer() *grpc.Server {
 		grpc.ForceServerCodecV2(codec.New()),
 		grpc.MaxRecvMsgSize(frame.MaxBytes), grpc.MaxHeaderListSize(maxMetadata), grpc.MaxConcurrentStreams(1),
 		grpc.ConnectionTimeout(helloTimeout),
-		grpc.StaticStreamWindowSize(window), grpc.StaticConnWindowSize(window),
+		grpc.StaticStreamWindowSize(flowWindow), grpc.StaticConnWindowSize(flowWindow),
 		grpc.ReadBufferSize(readBuffer),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: math.MaxInt64}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 1, PermitWithoutStream: true}),
@@ -105,13 +105,13 @@ func (s *Server) newGRPCServer() *grpc.Server {
 	return g
 }
 
-// serveCall serves a connection over HTTP/2 and returns when it has ended. The hello has to arrive before the
+// serveGRPC serves a connection over HTTP/2 and returns when it has ended. The hello has to arrive before the
 // timeout.
-func (s *Server) serveCall(conn net.Conn, timeout time.Duration, greeted func()) {
+func (s *Server) serveGRPC(conn net.Conn, timeout time.Duration, greeted func()) {
 	hello := make(chan struct{})
-	c := &callConn{Conn: secure.Patient(conn), ended: make(chan struct{}), greeted: func() { greeted(); close(hello) }}
+	c := &grpcConn{Conn: secure.Patient(conn), ended: make(chan struct{}), greeted: func() { greeted(); close(hello) }}
 	select {
-	case s.calls <- c:
+	case s.grpcConns <- c:
 	case <-s.stop:
 		return
 	}
@@ -121,7 +121,7 @@ func (s *Server) serveCall(conn net.Conn, timeout time.Duration, greeted func())
 	case <-hello:
 		<-c.ended
 	case <-c.ended:
-		if !c.left.Load() { // otherwise it may be a node that has stopped waiting
+		if !c.readFailed.Load() { // otherwise the client may be a node that timed out and hung up
 			s.config.Refused.Add(conn.RemoteAddr().String(), refusals.Malformed, errors.New("read hello: this is not HTTP/2"))
 		}
 	case <-late.C:
@@ -136,12 +136,12 @@ type peerService struct {
 	server *Server
 }
 
-// Decide serves the one call of a connection. When the call has ended, the other node reads the reason and
-// closes the connection. If it does not do so in time, this node does.
+// Decide serves the only call of a connection. Afterwards the client has helloTimeout to read the status and close the
+// connection, before the server closes it.
 func (d peerService) Decide(stream grpc.BidiStreamingServer[peerv1.Checks, peerv1.Outcomes]) error {
 	s, ctx := d.server, stream.Context()
 	from, _ := grpcpeer.FromContext(ctx)
-	conn := from.AuthInfo.(*callConn) // set by noHandshake
+	conn := from.AuthInfo.(*grpcConn) // set by noHandshake
 	first := false
 	conn.calls.Do(func() { first = true })
 	if !first {
@@ -155,10 +155,10 @@ func (d peerService) Decide(stream grpc.BidiStreamingServer[peerv1.Checks, peerv
 		s.config.Refused.Add(conn.RemoteAddr().String(), refusals.Malformed, err)
 		return status.Error(codes.InvalidArgument, err.Error())
 	}
-	if !s.takePlace() {
+	if !s.acquireConnSlot() {
 		return status.Error(codes.ResourceExhausted, "there are too many connections")
 	}
-	defer func() { <-s.places }()
+	defer func() { <-s.connSlots }()
 	own, err := helloToMetadata(&peerv1.Hello{Id: s.config.ID, Boot: s.config.Boot})
 	if err == nil {
 		err = stream.SendHeader(own)
@@ -167,7 +167,7 @@ func (d peerService) Decide(stream grpc.BidiStreamingServer[peerv1.Checks, peerv
 		return err
 	}
 	if hello.ToBoot != s.config.Boot {
-		return status.Error(codes.NotFound, errOtherBoot.Error())
+		return status.Error(codes.NotFound, errOtherIncarnation.Error())
 	}
-	return s.answerAll(ctx, call{stream, remote{conn.RemoteAddr().String(), s.config.Refused}})
+	return s.serveChecks(ctx, grpcStream{stream, remote{conn.RemoteAddr().String(), s.config.Refused}})
 }

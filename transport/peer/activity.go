@@ -21,8 +21,7 @@ const (
 
 var errNoAnswer = fmt.Errorf("no answer within %v", inquiryTimeout)
 
-// Inquire asks another node what it has done. With a limit it only asks for the keys that this limit has denied
-// most.
+// Inquire fetches the activity report of another node. If limit is set, it fetches only that limit's most denied keys.
 func (p *Pool) Inquire(ctx context.Context, of members.Member, limit string) (r report.Report, err error) {
 	if of.Protocol < protocol.ActivityReports {
 		return r, report.ErrTooOld
@@ -44,26 +43,26 @@ func (p *Pool) Inquire(ctx context.Context, of members.Member, limit string) (r 
 		return r, fmt.Errorf("send inquiry: %w", err)
 	}
 	c.Limit(maxReport)
-	var answer peerv1.Report
-	if err := c.receive(&answer); err != nil {
+	var response peerv1.Report
+	if err := c.receive(&response); err != nil {
 		return r, fmt.Errorf("receive report: %w", err)
 	}
-	if err := json.Unmarshal(answer.Json, &r); err != nil {
-		return r, c.check(fmt.Errorf("read report: %w", err))
+	if err := json.Unmarshal(response.Json, &r); err != nil {
+		return r, c.countMalformed(fmt.Errorf("read report: %w", err))
 	}
 	return r, nil
 }
 
-// answerInquiry sends a report to a node that has said hello.
-func (s *Server) answerInquiry(conn net.Conn, c *framedConn) {
+// serveInquiry is the server side of Pool.Inquire, after the exchange of hellos.
+func (s *Server) serveInquiry(conn net.Conn, c *framedConn) {
 	if conn.SetDeadline(time.Now().Add(inquiryTimeout)) != nil {
 		return
 	}
 	c.Limit(maxHello)
-	var asked peerv1.Inquiry
-	if c.receive(&asked) != nil {
+	var request peerv1.Inquiry
+	if c.receive(&request) != nil {
 		return
 	}
-	text, _ := json.Marshal(s.config.Report(asked.Limit)) // cannot fail for this type
-	_ = c.Send(&peerv1.Report{Json: text})                // the other node notices an error as well
+	text, _ := json.Marshal(s.config.Report(request.Limit)) // cannot fail for this type
+	_ = c.Send(&peerv1.Report{Json: text})                  // a failure shows up at the client
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/tokenring/tokenring/test/support/wait"
 )
 
-// teller is a fake Teller. tell uses each stream, and gone gets the boots that have gone.
+// teller is a fake Teller. tell uses each stream, and gone gets the incarnations that have gone.
 type teller struct {
 	tell func(replication.Outgoing)
 	gone chan uint64
@@ -138,7 +138,7 @@ func TestTelling(t *testing.T) {
 	}
 }
 
-// A boot has gone if its server has ended, or if another boot answers at its address.
+// An incarnation is gone if its server has closed, or if another incarnation responds at its address.
 func TestGone(t *testing.T) {
 	f := &teller{gone: make(chan uint64, 1), tell: func(out replication.Outgoing) {
 		if n, err := out.Heard(); err == nil {

@@ -95,7 +95,7 @@ func TestForeignCalls(t *testing.T) {
 	}
 }
 
-// A connection serves one call only, so that a client cannot take several places by opening many calls on it.
+// A connection serves one call only, so that a client cannot take several slots by opening many calls on it.
 func TestOneCallForAConnection(t *testing.T) {
 	client, _ := foreignClient(t, &decider{do: func(_ []bucket.Take, outs []bucket.Outcome) { clear(outs) }})
 	ctx, end := context.WithCancel(withHello(t, &peerv1.Hello{Id: "a", Boot: 1, ToBoot: 7}))

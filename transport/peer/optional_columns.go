@@ -13,11 +13,11 @@ import (
 	"github.com/tokenring/tokenring/ring"
 )
 
-// writeIDs adds the optional columns of checks: their ids, periods, ages, dry costs, longest waits, pauses and partitions.
-func writeIDs(w *peerv1.Checks, questions []question) {
-	n, mixed := len(questions), false
-	for i := range questions {
-		t := &questions[i].take
+// writeOptionalColumns adds the optional columns of checks: their ids, periods, ages, dry costs, longest waits, pauses and partitions.
+func writeOptionalColumns(w *peerv1.Checks, requests []checkRequest) {
+	n, mixed := len(requests), false
+	for i := range requests {
+		t := &requests[i].take
 		setOptional(&w.Periods, n, i, int64(t.Period))
 		setOptional(&w.AgesNs, n, i, int64(t.Age))
 		setOptional(&w.DryCosts, n, i, t.DryCost)
@@ -34,10 +34,10 @@ func writeIDs(w *peerv1.Checks, questions []question) {
 		}
 		w.Ids[i], mixed = t.ID.Seq, mixed || t.ID.Stream != w.Streams[0]
 	}
-	if mixed { // the receiver was out for a while, and has got a new stream
+	if mixed { // the ids belong to several streams, as after the receiver was unreachable for a while
 		w.Streams = make([]uint64, n)
-		for i := range questions {
-			w.Streams[i] = questions[i].take.ID.Stream
+		for i := range requests {
+			w.Streams[i] = requests[i].take.ID.Stream
 		}
 	}
 }
@@ -53,7 +53,7 @@ func setOptional(column *[]int64, n, i int, value int64) {
 	(*column)[i] = value
 }
 
-func readIDs(w *peerv1.Checks, into []question) error {
+func readOptionalColumns(w *peerv1.Checks, into []checkRequest) error {
 	n := len(into)
 	ids := len(w.GetIds())
 	streams := len(w.GetStreams())
@@ -100,8 +100,9 @@ func readIDs(w *peerv1.Checks, into []question) error {
 	return nil
 }
 
-// misreads returns whether a node is too old for a take. One that ignores ids would apply a repeat again, and one without
-// cancellations would allow them as peeks, which the sender would take for a receipt.
+// misreads returns a predicate for the takes that a peer is too old to handle. A peer without operation ids would count a retry
+// twice. One without cancellations would allow them as peeks, which the sender would read as proof that the cancelled take had
+// counted.
 func (p *Pool) misreads(to node.Peer) func(bucket.Take) bool {
 	version := p.speech(to.Boot).Version
 	return func(t bucket.Take) bool {
@@ -109,7 +110,7 @@ func (p *Pool) misreads(to node.Peer) func(bucket.Take) bool {
 	}
 }
 
-// takeAtOlder is Take for a node that would misread some of the takes. It keeps those from that node.
+// takeAtOlder is Take for a peer that would misread some of the takes. Those are not sent, and fail with node.ErrNoIDs.
 func (p *Pool) takeAtOlder(ctx context.Context, within time.Duration, to node.Peer, takes []bucket.Take, outs []bucket.Outcome) {
 	misread := p.misreads(to)
 	first := slices.DeleteFunc(slices.Clone(takes), misread)

@@ -14,88 +14,87 @@ import (
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 )
 
-// A Teller sends notes to other nodes. Tell gets each stream that has been opened to a boot. It ends the
-// stream by returning, and the stream returns errors to it once the other node has ended it. Gone is called
-// when the peer port of a boot refuses connections, or when another boot answers there.
+// A Teller sends replication messages to other nodes. Tell is called with each newly opened stream, and closes it by returning.
+// If the peer closes it first, the stream's methods return errors. Gone is called when an incarnation has exited: its peer port
+// refuses connections, or another incarnation responds there.
 type Teller interface {
 	Tell(boot uint64, out replication.Outgoing)
 	Gone(boot uint64)
 }
 
-// A Hearer receives the notes of other nodes. It ends a stream by returning.
+// A Hearer receives the replication messages of other nodes. Hear closes the stream by returning.
 type Hearer interface {
 	Hear(boot uint64, in replication.Incoming) error
 }
 
 const (
 	openTimeout = time.Second
-	stableAfter = 500 * time.Millisecond // a stream that was open for longer is opened again at once
-	minPause    = 10 * time.Millisecond  // between attempts to open a stream
-	maxPause    = 250 * time.Millisecond
+	stableAfter = 500 * time.Millisecond // a stream that lasted longer is reopened without backoff
+	minBackoff  = 10 * time.Millisecond  // between attempts to open a stream
+	maxBackoff  = 250 * time.Millisecond
 )
 
-// A telling keeps the stream for notes to one boot open.
-type telling struct {
+// A replicationLoop is the goroutine that keeps the replication stream to one peer open.
+type replicationLoop struct {
 	cancel  context.CancelFunc
-	attempt atomic.Pointer[context.CancelFunc] // ends the present call of tell
+	attempt atomic.Pointer[context.CancelFunc] // cancels the current call of keepReplicating
 	running sync.WaitGroup
 }
 
-func (t *telling) restart() {
-	if cancel := t.attempt.Load(); cancel != nil {
+func (l *replicationLoop) restart() {
+	if cancel := l.attempt.Load(); cancel != nil {
 		(*cancel)()
 	}
 }
 
-func (p *Pool) startTelling(to node.Peer) *telling {
+func (p *Pool) startReplication(to node.Peer) *replicationLoop {
 	ctx, cancel := context.WithCancel(context.Background())
-	t := &telling{cancel: cancel}
+	t := &replicationLoop{cancel: cancel}
 	t.running.Go(func() {
 		for ctx.Err() == nil {
 			attempt, restart := context.WithCancel(ctx)
 			t.attempt.Store(&restart)
-			p.tell(attempt, to)
+			p.keepReplicating(attempt, to)
 		}
 	})
 	return t
 }
 
-// tell opens the stream again and again until ctx ends. Each time it has ended or could not be opened, tell
-// finds out whether the boot has gone.
-func (p *Pool) tell(ctx context.Context, to node.Peer) {
-	pause := minPause
+// keepReplicating reopens the replication stream, with backoff, until ctx ends. After each failure or disconnect, it probes
+// whether the peer has exited.
+func (p *Pool) keepReplicating(ctx context.Context, to node.Peer) {
+	backoff := minBackoff
 	for opened := true; ctx.Err() == nil; {
 		begin := time.Now()
-		opened = p.tellOnce(ctx, to, !opened)
+		opened = p.replicateOnce(ctx, to, !opened)
 		if ctx.Err() == nil {
 			if _, verdict := p.probe(ctx, to.Addr, to.Boot, p.speech(to.Boot)); verdict == members.Gone {
 				p.config.Teller.Gone(to.Boot)
 			}
 		}
 		if opened && time.Since(begin) > stableAfter {
-			pause = minPause
+			backoff = minBackoff
 			continue
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(pause/2 + rand.N(pause)):
+		case <-time.After(backoff/2 + rand.N(backoff)):
 		}
-		pause = min(2*pause, maxPause)
+		backoff = min(2*backoff, maxBackoff)
 	}
 }
 
-// tellOnce opens one connection for notes, lets the Teller use it, and reports whether it could be opened.
-// Checks have a connection of their own, so that transfers of buckets do not delay them.
-func (p *Pool) tellOnce(ctx context.Context, to node.Peer, afterFailure bool) bool {
+// replicateOnce opens one replication stream, runs the Teller on it, and reports whether it could be opened.
+func (p *Pool) replicateOnce(ctx context.Context, to node.Peer, afterFailure bool) bool {
 	var reopening sync.WaitGroup
 	defer reopening.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	deadline := time.Now().Add(openTimeout)
 	timeout := time.AfterFunc(openTimeout, cancel)
-	c, err := p.open(ctx, to.Addr, p.speech(to.Boot), p.hello(to.Boot, toTell))
+	c, err := p.open(ctx, to.Addr, p.speech(to.Boot), p.hello(to.Boot, forReplication))
 	if !timeout.Stop() {
-		if !missedDuringPause(deadline) {
+		if !missedDuringStall(deadline) {
 			p.reportLate(to.Boot, openTimeout)
 		}
 		return false
@@ -103,7 +102,7 @@ func (p *Pool) tellOnce(ctx context.Context, to node.Peer, afterFailure bool) bo
 	if err != nil {
 		return false
 	}
-	if afterFailure && !p.Connected(to.Boot) { // partitions may move there before the mux has ended its backoff
+	if afterFailure && !p.Connected(to.Boot) { // skip the mux's backoff, since partitions may move to the peer at once
 		reopening.Go(func() { p.reopenChecks(ctx, to.Boot) })
 	}
 	acks := &ackWatch{overdue: func() { p.reportLate(to.Boot, ackOverdue) }}
@@ -112,7 +111,7 @@ func (p *Pool) tellOnce(ctx context.Context, to node.Peer, afterFailure bool) bo
 	return true
 }
 
-// outgoing is the sender's end of a stream of notes.
+// outgoing is the sending side of a replication stream.
 type outgoing struct {
 	*framedConn
 	pool *Pool
@@ -138,10 +137,10 @@ func (o outgoing) Heard() (replication.Heard, error) {
 	}
 	o.acks.acknowledge(w.GetCount())
 	heard, err := heardFromWire(&w)
-	return heard, o.check(err)
+	return heard, o.countMalformed(err)
 }
 
-// incoming is the receiver's end.
+// incoming is the receiving side of a replication stream.
 type incoming struct{ *framedConn }
 
 func (i incoming) Recv() (replication.Note, error) {
@@ -150,7 +149,7 @@ func (i incoming) Recv() (replication.Note, error) {
 		return replication.Note{}, err
 	}
 	note, err := noteFromWire(&n)
-	return note, i.check(err)
+	return note, i.countMalformed(err)
 }
 
 func (i incoming) Ack(h replication.Heard) error { return i.Send(heardToWire(h)) }

@@ -43,8 +43,8 @@ func TestInquire(t *testing.T) {
 	}
 	other, old := of, of
 	other.Boot = 8
-	if _, err := p.Inquire(t.Context(), other, ""); !errors.Is(err, errOtherBoot) {
-		t.Errorf("for another boot the error is %v, want %v", err, errOtherBoot)
+	if _, err := p.Inquire(t.Context(), other, ""); !errors.Is(err, errOtherIncarnation) {
+		t.Errorf("for another boot the error is %v, want %v", err, errOtherIncarnation)
 	}
 	old.Protocol = 3
 	if _, err := p.Inquire(t.Context(), old, ""); !errors.Is(err, report.ErrTooOld) {
@@ -82,7 +82,7 @@ func TestInquireOfAStranger(t *testing.T) {
 	}
 }
 
-// A node that stands still accepts connections, and says nothing.
+// A stalled node accepts connections, but does not respond.
 func TestInquireWithoutAnAnswer(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -13,12 +13,12 @@ import (
 func TestFrozenChecksWaitNoLongerThanTheirCallers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, asker := &frozenDecider{thaw: make(chan struct{})}, &replies{}
-		a := answerer{decider: d, asker: asker}
-		var questions []question
+		a := checkHandler{decider: d, client: asker}
+		var questions []checkRequest
 		for seq, left := range []time.Duration{time.Second, 20 * time.Millisecond, 100 * time.Millisecond, 400 * time.Microsecond} {
-			questions = append(questions, question{seq: uint64(seq), left: left, take: bucket.Take{Key: "frozen", Limit: limit(t, 1, 1, 1), Cost: 1}})
+			questions = append(questions, checkRequest{seq: uint64(seq), timeout: left, take: bucket.Take{Key: "frozen", Limit: limit(t, 1, 1, 1), Cost: 1}})
 		}
-		if err := a.answer(t.Context(), checksToWire(questions)); err != nil {
+		if err := a.handle(t.Context(), checksToWire(questions)); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(50 * time.Millisecond)

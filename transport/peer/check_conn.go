@@ -9,16 +9,15 @@ import (
 	"github.com/tokenring/tokenring/transport/frame"
 )
 
-// An end is this node's end of a connection for checks, either in frames or over gRPC. Its methods receive
-// and check count and log messages that no correct node sends.
-type end interface {
+// A checkConn is either side of a connection for checks, framed or over gRPC. It counts and logs invalid messages.
+type checkConn interface {
 	Send(frame.Outgoing) error
 	receive(codec.Message) error
-	check(error) error // counts the error of a message that was received, if any, and returns it
+	countMalformed(error) error // records the error from decoding a received message, if any, and returns it
 }
 
-// A call is an end over gRPC.
-type call struct {
+// A grpcStream is a checkConn over gRPC.
+type grpcStream struct {
 	stream interface {
 		SendMsg(any) error
 		RecvMsg(any) error
@@ -26,9 +25,9 @@ type call struct {
 	remote
 }
 
-func (c call) Send(m frame.Outgoing) error { return c.stream.SendMsg(m) }
+func (c grpcStream) Send(m frame.Outgoing) error { return c.stream.SendMsg(m) }
 
-func (c call) receive(m codec.Message) error {
+func (c grpcStream) receive(m codec.Message) error {
 	err := c.stream.RecvMsg(m)
 	switch status.Code(err) {
 	case codes.ResourceExhausted:

@@ -12,8 +12,8 @@ import (
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 )
 
-// Heartbeats are small and have a long timeout, so they pass links on which checks and replication fail. The pool therefore
-// tells the relay when that work is late, and lends it probes that resemble it.
+// Heartbeats are small and have a long timeout, so they can succeed on a link that is too slow for checks and replication. The
+// pool therefore reports timeouts of that traffic to the relay, and gives it realistic probes to compare routes with.
 
 func (p *Pool) reportLate(boot uint64, timeout time.Duration) {
 	if p.mesh != nil {
@@ -21,28 +21,29 @@ func (p *Pool) reportLate(boot uint64, timeout time.Duration) {
 	}
 }
 
-// shortestTimeout is how long a node must have had for its response before its silence counts against its link.
+// shortestTimeout is the shortest timeout whose expiry counts as evidence of a slow link.
 const shortestTimeout = 5 * time.Millisecond
 
-// timedOut reports whether checks have failed by a timeout that says something about their node: their caller has not given up
-// before, and it is not just the remainder of one.
+// timedOut reports whether err is a timeout that points to a slow peer: the caller's context is still live, and the peer had at
+// least shortestTimeout to respond.
 func timedOut(ctx context.Context, within time.Duration, err error) bool {
 	return errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil && within >= shortestTimeout
 }
 
-// ackOverdue is how long replication may wait for an acknowledgement. A detour has to be in use before the other node gives this
-// one up, which it may do after three seconds of silence.
+// ackOverdue is how long a replication message may stay unacknowledged before the link is reported as slow. It leaves time to
+// switch to a relay before the peer declares this node dead, which it may do after three seconds of silence.
 const ackOverdue = 500 * time.Millisecond
 
-// missedDuringPause reports whether this process was paused when a deadline passed, so that the other node is not to blame.
-func missedDuringPause(deadline time.Time) bool { return time.Since(deadline) > 20*time.Millisecond }
+// missedDuringStall reports whether a deadline was noticed so late that this process must have stalled, so the peer is not at
+// fault.
+func missedDuringStall(deadline time.Time) bool { return time.Since(deadline) > 20*time.Millisecond }
 
-// An ackWatch calls a function for as long as the messages of a stream are not acknowledged.
+// An ackWatch calls overdue whenever a stream has unacknowledged messages, and ackOverdue passes without an acknowledgement.
 type ackWatch struct {
 	overdue func()
 
 	mu          sync.Mutex // guards what follows
-	sent, heard uint64
+	sent, acked uint64
 	timer       *time.Timer // nil before the first message
 	deadline    time.Time   // of the timer
 	stopped     bool
@@ -52,16 +53,16 @@ type ackWatch struct {
 func (w *ackWatch) restart() {
 	w.deadline = time.Now().Add(ackOverdue)
 	if w.timer == nil {
-		w.timer = time.AfterFunc(ackOverdue, w.ring)
+		w.timer = time.AfterFunc(ackOverdue, w.onTimeout)
 	} else {
 		w.timer.Reset(ackOverdue)
 	}
 }
 
-func (w *ackWatch) ring() {
+func (w *ackWatch) onTimeout() {
 	w.mu.Lock()
-	waits := w.heard < w.sent && !w.stopped
-	late := waits && !missedDuringPause(w.deadline)
+	waits := w.acked < w.sent && !w.stopped
+	late := waits && !missedDuringStall(w.deadline)
 	if waits {
 		w.restart()
 	}
@@ -74,7 +75,7 @@ func (w *ackWatch) ring() {
 func (w *ackWatch) send() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.heard >= w.sent {
+	if w.acked >= w.sent {
 		w.restart()
 	}
 	w.sent++
@@ -83,8 +84,8 @@ func (w *ackWatch) send() {
 func (w *ackWatch) acknowledge(messages uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.heard = messages
-	if w.heard < w.sent {
+	w.acked = messages
+	if w.acked < w.sent {
 		w.restart()
 	} else if w.timer != nil {
 		w.timer.Stop()
@@ -98,7 +99,7 @@ func (w *ackWatch) stop() {
 	w.stopped = true
 }
 
-// A probe consists of checks without any time left. A node of every release rejects each with an error text, and reads no bucket.
+// A probe consists of checks with a timeout of zero, which every release rejects with an error text, without reading a bucket.
 // A large probe and its response both exceed a jumbo frame.
 const (
 	largeProbe    = 300 // checks
@@ -107,26 +108,25 @@ const (
 
 func probeOf(checks int) *peerv1.Checks {
 	limit, _ := bucket.NewLimit(0, 0, 1) // these parameters are valid
-	questions := make([]question, checks)
-	for i := range questions {
-		questions[i].take = bucket.Take{Name: "probe ", Key: strings.Repeat("k", probeKeyBytes), Limit: limit}
+	requests := make([]checkRequest, checks)
+	for i := range requests {
+		requests[i].take = bucket.Take{Name: "probe ", Key: strings.Repeat("k", probeKeyBytes), Limit: limit}
 	}
-	return checksToWire(questions)
+	return checksToWire(requests)
 }
 
 var probes = sync.OnceValue(func() map[bool]*peerv1.Checks {
 	return map[bool]*peerv1.Checks{false: probeOf(1), true: probeOf(largeProbe)}
 })
 
-// prober does the handshake on a new connection to the peer port of a boot. It returns a function that sends a probe over it,
-// and waits for the response.
+// prober does the handshake on a new connection to a peer. It returns a function that sends a probe and waits for the response.
 func (p *Pool) prober(conn net.Conn, boot uint64) (func(large bool) error, error) {
 	conn, err := p.secureTo(conn, boot)
 	if err != nil {
 		return nil, err
 	}
 	c := newFramedConn(conn, p.config.Refused)
-	if err := greet(c, p.hello(boot, toAsk)); err != nil {
+	if err := greet(c, p.hello(boot, forChecks)); err != nil {
 		return nil, err
 	}
 	return func(large bool) error {

@@ -15,13 +15,12 @@ import (
 	"github.com/tokenring/tokenring/transport/frame"
 )
 
-// preface is the start of every connection over HTTP/2. No connection that carries frames begins like this:
-// as the length of a frame, these bytes would be far above frame.MaxBytes.
-const preface = "PRI "
+// http2Preface begins every HTTP/2 connection. It cannot begin a framed connection: read as a length prefix, it is far above
+// frame.MaxBytes.
+const http2Preface = "PRI "
 
-// handshake is the first byte of every connection over TLS. As the first byte of a frame's length it would be
-// too large as well.
-const handshake = "\x16"
+// tlsFirstByte begins every TLS connection. A length prefix that began with it would also be too large.
+const tlsFirstByte = "\x16"
 
 // overHTTP2 returns a copy of TLS settings that also offers HTTP/2 by ALPN.
 func overHTTP2(c *tls.Config) *tls.Config {
@@ -33,10 +32,9 @@ func overHTTP2(c *tls.Config) *tls.Config {
 	return c
 }
 
-// Settings of the gRPC library for both ends of a call. With windows of a fixed size, the library sends no
-// pings to measure the bandwidth.
+// gRPC settings for both client and server. A fixed flow-control window turns off the pings that estimate the bandwidth.
 const (
-	window      = 1 << 20  // bytes that may be in flight; a message of 512 checks hardly ever has more
+	flowWindow  = 1 << 20  // bytes that may be in flight; a message of 512 checks hardly ever has more
 	readBuffer  = 16 << 10 // bytes
 	maxMetadata = 8 << 10  // bytes; a hello takes a few hundred
 )
@@ -60,8 +58,8 @@ func helloFromMetadata(md metadata.MD) (*peerv1.Hello, error) {
 	return h, nil
 }
 
-// openCall opens a gRPC call to a boot, on a connection that serves this call alone. Both end with ctx.
-func (p *Pool) openCall(ctx context.Context, addr string, s Speech, hello *peerv1.Hello) (end, error) {
+// openGRPC opens a gRPC stream for checks to a peer, on a dedicated connection. Both close when ctx ends.
+func (p *Pool) openGRPC(ctx context.Context, addr string, s Speech, hello *peerv1.Hello) (checkConn, error) {
 	conn, err := p.dial(ctx, hello.ToBoot, addr, s, overHTTP2(p.config.TLS))
 	if err != nil {
 		return nil, err
@@ -74,13 +72,13 @@ func (p *Pool) openCall(ctx context.Context, addr string, s Speech, hello *peerv
 			case conn := <-only:
 				return conn, nil
 			default:
-				return nil, net.ErrClosed // the library may not reconnect: the mux opens the next connection
+				return nil, net.ErrClosed // gRPC must not reconnect, since the mux does that
 			}
 		}),
 		grpc.WithTransportCredentials(insecure.NewCredentials()), // if TLS is used, dial has set it up
 		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(codec.New()), grpc.MaxCallRecvMsgSize(frame.MaxBytes)),
 		grpc.WithMaxHeaderListSize(maxMetadata),
-		grpc.WithStaticStreamWindowSize(window), grpc.WithStaticConnWindowSize(window),
+		grpc.WithStaticStreamWindowSize(flowWindow), grpc.WithStaticConnWindowSize(flowWindow),
 		grpc.WithReadBufferSize(readBuffer),
 		grpc.WithDisableRetry(), grpc.WithDisableServiceConfig(), grpc.WithDisableHealthCheck(), grpc.WithIdleTimeout(0),
 	)
@@ -88,15 +86,15 @@ func (p *Pool) openCall(ctx context.Context, addr string, s Speech, hello *peerv
 		return nil, fmt.Errorf("open call: %w", err)
 	}
 	context.AfterFunc(ctx, func() { _ = channel.Close() }) // the mux then gets an error from the stream
-	stream, err := greetByCall(ctx, channel, hello)
+	stream, err := greetOverGRPC(ctx, channel, hello)
 	if err != nil {
 		return nil, err
 	}
-	return call{stream, remote{addr, p.config.Refused}}, nil
+	return grpcStream{stream, remote{addr, p.config.Refused}}, nil
 }
 
-// greetByCall starts the call and exchanges hellos, which travel as metadata.
-func greetByCall(ctx context.Context, channel *grpc.ClientConn, hello *peerv1.Hello) (grpc.ClientStream, error) {
+// greetOverGRPC starts the stream and exchanges hellos, which are sent as gRPC metadata.
+func greetOverGRPC(ctx context.Context, channel *grpc.ClientConn, hello *peerv1.Hello) (grpc.ClientStream, error) {
 	own, err := helloToMetadata(hello)
 	if err != nil {
 		return nil, fmt.Errorf("send hello: %w", err)
@@ -109,12 +107,12 @@ func greetByCall(ctx context.Context, channel *grpc.ClientConn, hello *peerv1.He
 	if err != nil {
 		return nil, fmt.Errorf("receive hello: %w", err)
 	}
-	if header == nil { // the call has ended, and why is only said here
+	if header == nil { // the stream has failed, and only RecvMsg returns the reason
 		return nil, fmt.Errorf("receive hello: %w", stream.RecvMsg(new(peerv1.Outcomes)))
 	}
-	answer, err := helloFromMetadata(header)
+	response, err := helloFromMetadata(header)
 	if err != nil {
 		return nil, err
 	}
-	return stream, answeredBy(hello.ToBoot, answer)
+	return stream, verifyIncarnation(hello.ToBoot, response)
 }

@@ -50,13 +50,13 @@ func TestCrowdOfSilentConnections(t *testing.T) {
 			t.Fatal("the connection is not accepted")
 		}
 		c := newFramedConn(here, nil)
-		if err := greet(c, &peerv1.Hello{Id: "a", Boot: 1, ToBoot: 7, Purpose: toAsk}); err != nil || time.Since(begin) > 0 {
+		if err := greet(c, &peerv1.Hello{Id: "a", Boot: 1, ToBoot: 7, Purpose: forChecks}); err != nil || time.Since(begin) > 0 {
 			t.Errorf("a node was greeted after %v: %v", time.Since(begin), err)
 		}
 		for _, c := range []struct {
 			at   int
 			want time.Duration
-		}{{maxConns - 1, shortHelloTimeout}, {maxNewcomersEach, shortHelloTimeout}, {maxNewcomersEach - 1, helloTimeout}, {0, helloTimeout}} {
+		}{{maxConns - 1, shortHelloTimeout}, {maxPendingPerAddr, shortHelloTimeout}, {maxPendingPerAddr - 1, helloTimeout}, {0, helloTimeout}} {
 			if _, err := silent[c.at].Read(make([]byte, 1)); err != io.EOF || time.Since(begin) != c.want {
 				t.Errorf("silent connection %d ended after %v: %v, want %v", c.at, time.Since(begin), err, c.want)
 			}

@@ -66,12 +66,12 @@ func noteKind(n replication.Note) *peerv1.Note {
 		return &peerv1.Note{Kind: &peerv1.Note_Fetch{Fetch: &peerv1.Fetch{Claim: m.Claim, Partitions: partitionsToWire(m.Parts)}}}
 	case ownership.Drop:
 		return &peerv1.Note{Kind: &peerv1.Note_Drop{Drop: holdingsToWire(m.Parts)}, Replica: m.Replica}
-	default: // a Beat, which only says that its sender is running
+	default: // an ownership.Beat: a heartbeat without content
 		return &peerv1.Note{Kind: &peerv1.Note_Beat{Beat: &peerv1.Beat{}}}
 	}
 }
 
-// noteFromWire reads a note. An error means that the note does not follow the protocol.
+// noteFromWire decodes a message of the replication stream, or returns an error if it is malformed.
 func noteFromWire(n *peerv1.Note) (replication.Note, error) {
 	note := replication.Note{Clock: n.GetClockUnixNs(), Latest: n.GetLatestUnixNs(), Gaps: n.GetGaps()}
 	note.Correction, note.Trust = time.Duration(n.GetCorrectionNs()), uint8(n.GetTrust())
