@@ -283,8 +283,9 @@ func (l *limit) newest(keys []string) *Entry {
 	return entry(keys[0])
 }
 
-// aliasFinder returns a function that looks up a stored entry, and that also finds an override by another spelling of
-// its key or by its digest. The function is not safe for concurrent use.
+// aliasFinder returns a function that looks up a stored entry. An override may be stored under another form of the
+// requested key, so the function tries the exact key, then its normalized form and its aliases. If the key is a digest, it
+// finally looks for a plaintext key with that digest. It caches those digests, so it is not safe for concurrent use.
 func (s *Set) aliasFinder() func(ID) *Entry {
 	byIdentity := map[*limit]map[string]*Entry{} // built on demand, to look up a digest among plaintext keys
 	return func(id ID) *Entry {
