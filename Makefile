@@ -9,6 +9,10 @@ BUILD_FLAGS := $(shell docs/deploy/flags.sh)
 GOFLAGS += $(BUILD_FLAGS)
 export GOFLAGS
 
+# Tiers of system tests are build tags. The flag replaces that of GOFLAGS, so it repeats the product's tags.
+LONG = $(filter -tags=%,$(BUILD_FLAGS)),long
+ALL_TIERS = $(LONG),chaos,speed
+
 # The system tests, which start real processes, are below test/.
 UNIT = $(shell go list ./... | grep -vE '/test(/|$$)')
 
@@ -59,7 +63,7 @@ TEST_BINARY := $(CURDIR)/bin/test/tokenring
 TEST = TEST_BINARY='$(TEST_BINARY)' go test -vet=off
 # The packages of -whole use the Docker engine, or download tools. The first ones in SYSTEM take longest.
 SIDE_BY_SIDE = TEST_BINARY='$(TEST_BINARY)' go run ./test/internal/testrun $(TEST_JSON) -whole '/(compose|dist|released)$$' -alone 'Million|MemoryOfWaitingBatches'
-SYSTEM = ./test/e2e/compose ./test/e2e/nemesis ./test/e2e/dist $(shell go list ./test/... | grep -vE '/simulation(/repeatable)?$$')
+SYSTEM = ./test/e2e/compose ./test/e2e/nemesis ./test/e2e/dist ./test/upgrade $(shell go list ./test/... | grep -vE '/simulation(/repeatable)?$$')
 # Go caches the results of the simulation and of unit tests while their code is unchanged, unless SEED is set, which may be
 # "fresh". The system tests and the simulation with the race detector always run, since they explore other schedules each time.
 CACHED = $(if $(SEED),-count=1)
@@ -96,19 +100,24 @@ test-unit:
 test-race:
 	@go run ./test/internal/race $(TEST_JSON) $(CACHED) -p 3 $(UNIT)
 
+# The race detector distorts allocations, so the packages that measure them also run without it.
+ALLOCATING = $(shell go list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' $(UNIT) | awk '/support\/alloc/ {print $$1}')
 test-norace:
-	tests=$$(test/scripts/select.sh norace) && go test -vet=off $(TEST_JSON) $(CACHED) -p 1 $$tests
+	@go test -vet=off $(TEST_JSON) $(CACHED) -p 1 $(ALLOCATING)
 
 test-system: test-binary
-	@$(SIDE_BY_SIDE) -short -skip "$$(test/scripts/select.sh only)" $(ARGS) $(SYSTEM)
+	@$(SIDE_BY_SIDE) $(ARGS) $(SYSTEM)
 
-# The namespaces of the tests have no network, so the first two commands download what the tests build. The second also
-# fills the build cache, so that no compiler takes the CPU from running nodes.
-test-system-long: test-binary
+test-system-long: test-downloads
+	@$(SIDE_BY_SIDE) $(LONG) -timeout 20m -files '_long_|$(UPGRADE_FILES)' $(ARGS) $(SYSTEM)
+
+# The namespaces of the tests have no network, so this downloads what the tests build. It also fills the build cache, so
+# that no compiler takes the CPU from running nodes.
+.PHONY: test-downloads
+test-downloads: test-binary
 	@echo "Building govulncheck and the earlier releases for the tests. The first time, this takes some minutes."
 	@go tool -modfile=test/tools/go.mod -n govulncheck >/dev/null
-	@$(TEST) -count=1 -timeout 20m -run TestReleasesBuild ./test/support/harness
-	@$(SIDE_BY_SIDE) -timeout 20m -run "$$(test/scripts/select.sh long)" $(ARGS) $(SYSTEM)
+	@$(TEST) $(LONG) -count=1 -timeout 20m -run TestReleasesBuild ./test/support/harness
 
 test-simulation:
 	$(SIMULATE) -short
@@ -121,19 +130,20 @@ RACE_SEEDS = 2
 test-simulation-race:
 	SEED=1001 go run ./test/internal/race $(TEST_JSON) -count=1 -timeout 2h -run 'Once|Broken' ./test/simulation -args -seeds $(RACE_SEEDS)
 
-# Of test/e2e/manual, only the tests of the example run.
-CURRENT_TESTS = $(shell sed -n 's/^func \(Test[[:alnum:]_]*\).*/\1/p' test/e2e/gateways/*.go test/e2e/clients/*.go test/e2e/manual/example*.go | paste -sd '|' -)
-
 .PHONY: test-current
 test-current: test-binary ## Tests the gateways, the clients and the example with Debian's newest versions, which it keeps in ~/.cache/tokenring; needs root
 	@test/scripts/current.sh install
 	@go mod download
-	@test/scripts/current.sh run env $(SIDE_BY_SIDE) -run '^($(CURRENT_TESTS))$$' $(ARGS) ./test/e2e/gateways ./test/e2e/clients ./test/e2e/manual
+	@test/scripts/current.sh run env $(SIDE_BY_SIDE) $(LONG) -files '/(gateways/|clients/|manual/example)' $(ARGS) ./test/e2e/gateways ./test/e2e/clients ./test/e2e/manual
+
+UPGRADE_FILES = /upgrade/|_upgrade_
+NAME_TESTS = -run '^TestReleased(Program|Settings|Protocols|HTTP)$$' ./test/e2e/cluster ./test/support/released ./cmd/tokenring/...
 
 .PHONY: upgrade
-upgrade: ## Tests rolling upgrades and rollbacks of each release under load, and enabling encryption
+upgrade: test-downloads ## Tests rolling upgrades and rollbacks of each release under load, and enabling encryption
 	@test/scripts/deps.sh
-	RELEASES=all go test -count=1 -timeout 30m -v -run '^(TestUpgrade|TestSpellingsReachOlderNodes|TestKillWhileVersionsDiffer|Test.*BesideAnOldNode|TestSecuredWithoutAStop|TestReleased.*)$$' ./test/e2e/cluster ./test/e2e/clients ./test/e2e/events ./test/e2e/manual ./test/e2e/resp ./test/support/released ./cmd/tokenring/...
+	RELEASES=all $(TEST) $(LONG) -count=1 $(NAME_TESTS)
+	@RELEASES=all $(SIDE_BY_SIDE) $(LONG) -timeout 30m -v -files '$(UPGRADE_FILES)' $(SYSTEM)
 
 .PHONY: reference
 reference: ## Generates docs/reference and docs/limits.schema.json from the code
@@ -141,13 +151,13 @@ reference: ## Generates docs/reference and docs/limits.schema.json from the code
 
 .PHONY: names
 names: ## Adds new flags, fields, routes and metrics to the lists of names that releases keep
-	NAMES=add go test -count=1 -run '^TestReleased(Program|Settings|Protocols|HTTP)$$' ./test/e2e/cluster ./test/support/released ./cmd/tokenring/...
+	NAMES=add go test -count=1 $(LONG) $(NAME_TESTS)
 
 .PHONY: chaos
 chaos: ## Runs all randomized tests with fresh seeds and in their longest form: two hours; SEED=7 repeats one fault schedule
 	@test/scripts/deps.sh
 ifdef SEED
-	CHAOS=full SEED=$(SEED) go test -count=1 -v -run TestNemesis ./test/e2e/nemesis
+	CHAOS=full SEED=$(SEED) go test $(LONG) -count=1 -v -run TestNemesis ./test/e2e/nemesis
 else
 	@CHAOS=full SEED=fresh $(PARTS) -jobs 1 chaos-unit chaos-simulation chaos-fuzz chaos-system
 endif
@@ -173,12 +183,12 @@ chaos-fuzz:
 
 # One at a time, since the manual quotes their measurements.
 chaos-system: test-binary
-	RELEASES=all $(TEST) -count=1 -p 1 -timeout 120m -v ./test/e2e/cluster ./test/repository ./test/support/harness ./test/e2e/admission ./test/internal/linear ./test/e2e/nemesis
-	$(TEST) -count=1 -timeout 20m -v -run TestFloodInSmallContainers ./test/e2e/compose
+	RELEASES=all $(TEST) $(LONG),chaos -count=1 -p 1 -timeout 120m -v ./test/e2e/cluster ./test/upgrade ./test/repository ./test/support/harness ./test/e2e/admission ./test/internal/linear ./test/e2e/nemesis
+	$(TEST) $(LONG) -count=1 -timeout 20m -v -run TestFloodInSmallContainers ./test/e2e/compose
 
 .PHONY: soak
 soak: build ## Runs load with joins, leaves and crashes for SOAK=1h, and checks for leaks
-	SOAK=$(or $(SOAK),1h) go test -count=1 -timeout 0 -run '^TestSoak$$' -v ./test/e2e/cluster
+	SOAK=$(or $(SOAK),1h) go test $(LONG) -count=1 -timeout 0 -run '^TestSoak$$' -v ./test/e2e/cluster
 
 .PHONY: fuzz
 fuzz: ## Runs all fuzz targets, FUZZTIME=30s each
@@ -186,7 +196,7 @@ fuzz: ## Runs all fuzz targets, FUZZTIME=30s each
 
 .PHONY: scale
 scale: ## Simulates a cluster of 500 nodes: four minutes of CPU time, 3 GB
-	CHAOS=full NODES=$(NODES) go test -count=1 -timeout 2h -v ./test/simulation/scale
+	CHAOS=full NODES=$(NODES) go test $(LONG) -count=1 -timeout 2h -v ./test/simulation/scale
 
 # In a module of its own, since helm and the types of Kubernetes bring a hundred others.
 .PHONY: kubernetes
@@ -209,9 +219,9 @@ model: ## Checks a model of handover and claim with spin, in three minutes
 .PHONY: lint
 lint: ## Runs gofmt, vet and staticcheck, and checks licences and that builds are reproducible
 	@test -z "$$(gofmt -l .)" || { echo "gofmt -l:"; gofmt -l .; exit 1; }
-	go vet ./...
+	go vet $(ALL_TIERS) ./...
 	GOARCH=386 go vet ./transport/client ./transport/embedded
-	go tool -modfile=test/tools/go.mod staticcheck ./...
+	go tool -modfile=test/tools/go.mod staticcheck $(ALL_TIERS) ./...
 	@test/scripts/licences.sh
 	@test/scripts/reproducible.sh
 
@@ -241,7 +251,7 @@ compare: ## Measures against other limiters and draws docs/latency.svg, then run
 
 .PHONY: speed
 speed: test-binary ## Runs the tests with their assertions of speed, which need an idle machine: two minutes
-	tests=$$(test/scripts/select.sh speed) && SPEED=1 $(TEST) -count=1 -p 1 -parallel 1 -timeout 20m -run "$$tests" ./test/...
+	@SPEED=1 $(SIDE_BY_SIDE) $(LONG),speed -whole . -parallel 1 -timeout 20m -files '_(timed|speed)_' $(ARGS) $(SYSTEM)
 
 .PHONY: proto
 proto: ## Generates the protobuf code

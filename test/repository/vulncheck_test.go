@@ -12,7 +12,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tokenring/tokenring/test/support/long"
 	"github.com/tokenring/tokenring/test/support/testneed"
 )
 
@@ -69,19 +68,4 @@ func TestVulncheckWithoutDatabase(t *testing.T) {
 	empty := "file://" + t.TempDir()
 	wantVulncheck(t, empty+"/absent", 77, "does not exist")
 	wantVulncheck(t, empty, 1, "is not a vulnerability database")
-}
-
-func TestVulncheck(t *testing.T) {
-	long.Only(t) // the first run downloads and builds govulncheck
-	harmless := vulnDatabase(t, "2.0.0", nil).URL
-	wantVulncheck(t, harmless, 0, "No vulnerabilities found")
-	wantVulncheck(t, harmless+"/wrong", 1, "unrecognized vulndb format")
-	wantVulncheck(t, vulnDatabase(t, "2.999.0", nil).URL, 3, "GO-0000-0001")
-	failsAfterProbe := vulnDatabase(t, "2.0.0", func(r *http.Request) int {
-		if r.Method == http.MethodHead {
-			return http.StatusOK
-		}
-		return http.StatusBadGateway
-	})
-	wantVulncheck(t, failsAfterProbe.URL, 77, "502")
 }

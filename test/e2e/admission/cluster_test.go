@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"google.golang.org/grpc"
@@ -179,3 +180,34 @@ func (s *session) command(format string, args ...any) string {
 	}
 	return w.Do(fmt.Sprintf(format, args...))[0]
 }
+
+func cost(n int64) *int64 { return &n }
+
+// With anonymous: false, the default networks of Envoy's service admit no caller.
+func TestEnvoyWithoutListedCallers(t *testing.T) {
+	for _, anonymous := range []bool{true, false} {
+		n := harness.Start(t, harness.Config{Nodes: 1, Flags: []string{
+			"--envoy-config", file(t, rulesFile), "--tokens", file(t, fmt.Sprintf(tokensFile, anonymous)), "--trusted-callers", trusted.addr,
+		}}).Nodes()[0]
+		for who, want := range map[caller]bool{untrusted: anonymous, trusted: anonymous, withCheck: anonymous, withKey: true, unidentified: false} {
+			s, c := connect(t, who, n), call{Cost: new(int64(1))}
+			if grpc, json := asEnvoy(s, c).allowed, asEnvoyJSON(s, c).allowed; grpc != want || json != want {
+				t.Errorf("anonymous %t, %s: admitted %t over gRPC and %t in JSON, want %t", anonymous, who.name, grpc, json, want)
+			}
+		}
+		if warned := strings.Contains(n.Log(), "with anonymous: false, an Envoy needs"); warned == anonymous {
+			t.Errorf("anonymous %t: the log warns: %t", anonymous, warned)
+		}
+	}
+}
+
+// vendorLimits are the limits for pauses, checks in one step and joint waits. All but the last are colocated with lead.
+const vendorLimits = `{name: lead, rate: 1/h, burst: 20, max_wait: 3h, max_pause: 2h},
+  {name: co-rate, rate: 1/h, burst: 20, max_wait: 2h, colocate_with: lead},
+  {name: co-quota, quota: 20/876000h, max_pause: 2h, colocate_with: lead},
+  {name: co-window, window: 20/24h, max_pause: 2h, colocate_with: lead},
+  {name: co-slots, concurrent: 20, hold: 1h, colocate_with: lead},
+  {name: co-locking, window: 20/24h, lockout: 100h, max_pause: 2h, colocate_with: lead},
+  {name: co-trial, rate: 1/h, burst: 20, max_wait: 2h, max_pause: 2h, shadow: true, colocate_with: lead},
+  {name: co-banned, rate: 1/h, burst: 20, max_wait: 2h, max_pause: 2h, colocate_with: lead},
+  {name: co-quick, rate: 25/s, burst: 1, max_wait: 1m, colocate_with: quick}`

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/wait"
 )
@@ -34,7 +35,7 @@ func TestProxyProtocol(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			a, err := tokenringv1.NewRateLimitServiceClient(conn).Check(inTime(t), &tokenringv1.CheckRequest{})
+			a, err := tokenringv1.NewRateLimitServiceClient(conn).Check(fixture.InTime(t), &tokenringv1.CheckRequest{})
 			if err != nil || a.Key != key {
 				t.Errorf("version %d: gRPC answers %v, %v, want the key %s", version, a, err, key)
 			}
@@ -96,12 +97,12 @@ func proxied(version byte, client net.IP, from string) func(context.Context, str
 // keyOver sends one check on a connection made by dial, and returns the status and the key that was limited.
 func keyOver(t *testing.T, dial func(context.Context, string) (net.Conn, error), addr string, headers http.Header) (status int, key string) {
 	t.Helper()
-	conn, err := dial(inTime(t), addr)
+	conn, err := dial(fixture.InTime(t), addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	req, err := http.NewRequestWithContext(inTime(t), http.MethodGet, "http://"+addr+"/v1/check", nil)
+	req, err := http.NewRequestWithContext(fixture.InTime(t), http.MethodGet, "http://"+addr+"/v1/check", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -135,7 +136,7 @@ func TestClientIPHeader(t *testing.T) {
 	n := harness.Start(t, harness.Config{Nodes: 1, Limits: limits, Flags: []string{"--client-ip-header", "CF-Connecting-IP"}}).Nodes()[0]
 	ask := func(path, client string) int {
 		t.Helper()
-		r, err := harness.Do(inTime(t), "GET", "http://"+n.HTTP+path, nil, http.Header{
+		r, err := harness.Do(fixture.InTime(t), "GET", "http://"+n.HTTP+path, nil, http.Header{
 			"Cf-Connecting-Ip": {client}, "X-Real-Ip": {"198.51.100.7"}, "X-Forwarded-For": {"198.51.100.1, 198.51.100.2"},
 		})
 		if err != nil {
@@ -159,7 +160,7 @@ func TestClientIPHeader(t *testing.T) {
 func TestWrongProxiesAreNoticed(t *testing.T) {
 	n := alone(t, "--trusted-proxies", "192.0.2.1")
 	for range 3 {
-		if _, err := harness.Do(inTime(t), "GET", "http://"+n.HTTP+"/v1/authorize/default", nil, http.Header{"X-Forwarded-For": {"203.0.113.1"}}); err != nil {
+		if _, err := harness.Do(fixture.InTime(t), "GET", "http://"+n.HTTP+"/v1/authorize/default", nil, http.Header{"X-Forwarded-For": {"203.0.113.1"}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -204,7 +205,7 @@ func TestNetworksOfClients(t *testing.T) {
 	ask := func(client string) (allowed int) {
 		t.Helper()
 		for i := range 5 {
-			r, err := harness.Do(inTime(t), "GET", "http://"+c.Nodes()[i%2].HTTP+"/v1/check", nil, http.Header{"X-Forwarded-For": {client}})
+			r, err := harness.Do(fixture.InTime(t), "GET", "http://"+c.Nodes()[i%2].HTTP+"/v1/check", nil, http.Header{"X-Forwarded-For": {client}})
 			if err != nil {
 				t.Fatal(err)
 			}

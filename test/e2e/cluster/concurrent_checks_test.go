@@ -5,15 +5,16 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
-	"github.com/tokenring/tokenring/test/support/long"
 	"github.com/tokenring/tokenring/test/support/redistest"
 )
 
 // This is what Tokenring promises: of 100 checks that go through three nodes at once to a bucket of 20
 // tokens, which does not refill, exactly 20 are allowed, every time.
-func TestExactlyTwentyOfAHundred(t *testing.T) {
-	rounds := long.Form(10, chaosForm(50, 200))
+func TestExactlyTwentyOfAHundred(t *testing.T) { twentyOfAHundred(t, 10) }
+
+func twentyOfAHundred(t *testing.T, rounds int) {
 	modes := []struct {
 		name  string
 		flags func(t *testing.T) []string
@@ -25,7 +26,7 @@ func TestExactlyTwentyOfAHundred(t *testing.T) {
 	}
 	for _, mode := range modes {
 		t.Run(mode.name, func(t *testing.T) {
-			c := harness.Start(t, harness.Config{Nodes: 3, Flags: mode.flags(t), Limits: twenty})
+			c := harness.Start(t, harness.Config{Nodes: 3, Flags: mode.flags(t), Limits: fixture.Twenty})
 			for _, w := range ways(t) {
 				t.Run(w.name, func(t *testing.T) {
 					deciders := map[string]int{}
@@ -57,7 +58,7 @@ func hundredAtOnce(t *testing.T, c *harness.Cluster, w way, key string) map[stri
 				checks[i] = harness.Check{Limit: "twenty", Key: key}
 			}
 			<-start
-			got, err := w.ask(inTime(t), nodes[caller%len(nodes)], checks)
+			got, err := w.ask(fixture.InTime(t), nodes[caller%len(nodes)], checks)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {

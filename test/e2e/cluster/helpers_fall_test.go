@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 )
 
@@ -17,7 +18,7 @@ type fall struct {
 	at, done time.Time
 	window   time.Duration // how long before at an answer of the victim may be forgotten
 
-	probes []sample // checks of the buckets that the victim held, sent right after the fall
+	probes []fixture.Sample // checks of the buckets that the victim held, sent right after the fall
 }
 
 // bringDown makes a node fall by its method Kill or Stop.
@@ -31,18 +32,13 @@ func bringDown(t *testing.T, victim *harness.Node, by func(*harness.Node)) fall 
 	return f
 }
 
-// overlaps reports whether a check was under way at some moment between two times.
-func (s sample) overlaps(from, to time.Time) bool {
-	return s.at.Add(-s.took).Before(to) && s.at.After(from)
-}
-
 // open reports whether a check may have been under way when the node fell.
-func (f fall) open(s sample) bool { return s.overlaps(f.at, f.done) }
+func (f fall) open(s fixture.Sample) bool { return s.Overlaps(f.at, f.done) }
 
 // mayForget reports whether a check was in flight when the signal was sent, or is among the last ones that
 // the victim allowed.
-func (f fall) mayForget(s sample) bool {
-	return s.overlaps(f.at, f.at) || s.answer.Node == f.victim && s.answer.Allowed && s.overlaps(f.at.Add(-f.window), f.done)
+func (f fall) mayForget(s fixture.Sample) bool {
+	return s.Overlaps(f.at, f.at) || s.Answer.Node == f.victim && s.Answer.Allowed && s.Overlaps(f.at.Add(-f.window), f.done)
 }
 
 // crashWindow is how long before a fall an answer may be forgotten, besides the largest replication lag until
@@ -55,27 +51,27 @@ func lagOf(t *testing.T, n *harness.Node) time.Duration {
 }
 
 // assessCallers wants every check to be decided by a bucket, unless it was sent to a node that died.
-func assessCallers(t *testing.T, samples []sample, falls []fall) {
+func assessCallers(t *testing.T, samples []fixture.Sample, falls []fall) {
 	t.Helper()
 	lost, bad := 0, 0
 	for _, s := range samples {
 		switch {
-		case s.err == nil && !s.answer.Degraded:
-		case slices.ContainsFunc(falls, func(f fall) bool { return f.victim == s.asked && s.at.After(f.at) && s.at.Sub(f.at) < time.Second }):
+		case s.Err == nil && !s.Answer.Degraded:
+		case slices.ContainsFunc(falls, func(f fall) bool { return f.victim == s.Asked && s.At.After(f.at) && s.At.Sub(f.at) < time.Second }):
 			lost++
 		default:
 			if bad++; bad <= 5 {
-				t.Errorf("a caller of %s got %+v, %v after %v, at %s", s.asked, s.answer, s.err, s.took, s.at.Format("05.000"))
+				t.Errorf("a caller of %s got %+v, %v after %v, at %s", s.Asked, s.Answer, s.Err, s.Took, s.At.Format("05.000"))
 			}
 		}
 	}
 	t.Logf("%d falls; %s; %d answers lost since the asked node died, %d other errors or degraded answers",
-		len(falls), latencies(samples), lost, bad)
+		len(falls), fixture.Latencies(samples), lost, bad)
 }
 
 // assessLosses wants no bucket to give more beyond its burst than the falls may have made it forget, and none
 // to deny a check while it had tokens left.
-func assessLosses(t *testing.T, samples []sample, falls []fall) {
+func assessLosses(t *testing.T, samples []fixture.Sample, falls []fall) {
 	t.Helper()
 	type tally struct{ asked, allowed, unsure int } // unsure: may have been charged without being allowed
 	keys := map[string]*tally{}
@@ -84,14 +80,14 @@ func assessLosses(t *testing.T, samples []sample, falls []fall) {
 		lost[i] = map[string]int{}
 	}
 	for _, s := range samples {
-		k := keys[s.key]
+		k := keys[s.Key]
 		if k == nil {
 			k = &tally{}
-			keys[s.key] = k
+			keys[s.Key] = k
 		}
 		k.asked++
-		decided := s.err == nil && !s.answer.Degraded
-		if decided && s.answer.Allowed {
+		decided := s.Err == nil && !s.Answer.Degraded
+		if decided && s.Answer.Allowed {
 			k.allowed++
 		}
 		if !decided {
@@ -99,7 +95,7 @@ func assessLosses(t *testing.T, samples []sample, falls []fall) {
 		}
 		for i, f := range falls {
 			if f.mayForget(s) {
-				lost[i][s.key]++
+				lost[i][s.Key]++
 			}
 			if f.open(s) && decided {
 				k.unsure++ // the dead node may have charged the check as well
@@ -112,12 +108,12 @@ func assessLosses(t *testing.T, samples []sample, falls []fall) {
 		for i := range falls {
 			may += lost[i][name]
 		}
-		over := max(0, k.allowed-twentyBurst)
+		over := max(0, k.allowed-fixture.TwentyBurst)
 		beyond += over
 		if over > may {
-			t.Errorf("%s gave %d beyond %d, want at most %d:\n%s", name, over, twentyBurst, may, checksOf(name, samples, falls))
+			t.Errorf("%s gave %d beyond %d, want at most %d:\n%s", name, over, fixture.TwentyBurst, may, checksOf(name, samples, falls))
 		}
-		if k.asked >= generationAsks && k.allowed+k.unsure < twentyBurst {
+		if k.asked >= generationAsks && k.allowed+k.unsure < fixture.TwentyBurst {
 			t.Errorf("%s allowed %d of %d, and %d more may have been charged: denied with tokens left",
 				name, k.allowed, k.asked, k.unsure)
 		}
@@ -139,16 +135,16 @@ func assessLosses(t *testing.T, samples []sample, falls []fall) {
 }
 
 // checksOf lists the falls and the checks of one key, so that a rare failure can be understood from its log.
-func checksOf(key string, samples []sample, falls []fall) string {
+func checksOf(key string, samples []fixture.Sample, falls []fall) string {
 	const clock = "04:05.000000"
 	var b strings.Builder
 	for _, f := range falls {
 		fmt.Fprintf(&b, "%s to %s %s fell\n", f.at.Format(clock), f.done.Format(clock), f.victim)
 	}
 	for _, s := range samples {
-		if s.key == key {
+		if s.Key == key {
 			fmt.Fprintf(&b, "%s to %s asked %s, decided by %q, allowed %t, degraded %t, %d left, error %v\n",
-				s.at.Add(-s.took).Format(clock), s.at.Format(clock), s.asked, s.answer.Node, s.answer.Allowed, s.answer.Degraded, s.answer.Remaining, s.err)
+				s.At.Add(-s.Took).Format(clock), s.At.Format(clock), s.Asked, s.Answer.Node, s.Answer.Allowed, s.Answer.Degraded, s.Answer.Remaining, s.Err)
 		}
 	}
 	return b.String()

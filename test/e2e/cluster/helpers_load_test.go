@@ -1,132 +1,23 @@
 package cluster
 
 import (
-	"context"
+	"encoding/json"
 	"fmt"
-	"slices"
+	"net/http"
+	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/wait"
 )
 
-// A sample is one check under load and its answer.
-type sample struct {
-	at     time.Time // when it was answered
-	took   time.Duration
-	asked  string // id of the node that was asked
-	key    string
-	cost   int64
-	answer harness.Answer
-	err    error
-}
-
-// load is a steady stream of checks from many clients, spread over nodes and keys.
-type load struct {
-	nodes   atomic.Pointer[[]*harness.Node] // nodes that are asked
-	stop    context.CancelFunc
-	clients sync.WaitGroup
-
-	mu      sync.Mutex // guards samples
-	samples []sample
-}
-
-// pace is the pause of one client between two checks. At 20 ms, loadClients keep most of a core busy, which is too much for
-// tests that run side by side.
-var pace = chaosForm(60*time.Millisecond, 20*time.Millisecond)
-
-// volley is how many clients send at the same moment. Their checks compete, and share the messages between nodes.
-var volley = chaosForm(8, 1)
-
-// startLoad runs clients until end is called. Each asks the nodes in turn, and check returns the i-th check
-// of a client.
-func startLoad(t *testing.T, clients int, nodes []*harness.Node, check func(client, i int) harness.Check) *load {
-	return startPacedLoad(t, clients, pace, nodes, check)
-}
-
-// startPacedLoad is startLoad with another pause between two checks of a client.
-func startPacedLoad(t *testing.T, clients int, pace time.Duration, nodes []*harness.Node, check func(client, i int) harness.Check) *load {
-	ctx, cancel := context.WithCancel(t.Context())
-	l := &load{stop: cancel}
-	l.nodes.Store(&nodes)
-	for client := range clients {
-		l.clients.Go(func() {
-			<-time.After(pace * time.Duration(client-client%volley) / time.Duration(clients)) // not all at the same moment
-			tick := time.NewTicker(pace)
-			defer tick.Stop()
-			for i := 0; ; i++ {
-				select {
-				case <-ctx.Done():
-					return
-				case <-tick.C:
-					l.one(client, i, check(client, i))
-				}
-			}
-		})
-	}
-	t.Cleanup(func() { l.end() })
-	return l
-}
-
-func (l *load) one(client, i int, c harness.Check) sample {
-	nodes := *l.nodes.Load()
-	n := nodes[(client+i)%len(nodes)]
-	cost := int64(1)
-	if c.Cost != nil {
-		cost = *c.Cost
-	}
-	begin := time.Now()
-	a, err := n.Check(context.Background(), c)
-	now := time.Now()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.samples = append(l.samples, sample{at: now, took: now.Sub(begin), asked: n.ID, key: c.Key, cost: cost, answer: a, err: err})
-	return l.samples[len(l.samples)-1]
-}
-
-// ask makes the clients ask these nodes from now on.
-func (l *load) ask(nodes ...*harness.Node) { l.nodes.Store(&nodes) }
-
-// end stops the clients and returns all samples.
-func (l *load) end() []sample {
-	l.stop()
-	l.clients.Wait()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.samples
-}
-
-// seen returns how many samples there are, and whether one of them matches, from the given one on.
-func (l *load) seen(from int, match func(sample) bool) (int, bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return len(l.samples), slices.ContainsFunc(l.samples[min(from, len(l.samples)):], match)
-}
-
-// await waits for that many more samples.
-func (l *load) await(t *testing.T, more int) {
-	t.Helper()
-	before, _ := l.seen(0, none)
-	wait.For(t, harness.Slow, "checks under load", func() bool { n, _ := l.seen(0, none); return n >= before+more })
-}
-
-// latencies describes how long answers took.
-func latencies(samples []sample) string {
-	var took []time.Duration
-	for _, s := range samples {
-		took = append(took, s.took)
-	}
-	slices.Sort(took)
-	return fmt.Sprintf("%d answers, p50 %v, p99 %v, max %v", len(took),
-		quantile(took, 0.5).Round(10*time.Microsecond), quantile(took, 0.99).Round(10*time.Microsecond), quantile(took, 1).Round(10*time.Microsecond))
-}
-
 const (
-	loadClients = 64
-	loadKeys    = 300
+	loadKeys = 300
 	// budget is a --forward-timeout that is longer than the default, so that a busy machine alone makes no
 	// answer degraded.
 	budget = time.Second
@@ -145,16 +36,13 @@ limits:
 
 func loadKey(i int) string { return fmt.Sprintf("load-%d", i%loadKeys) }
 
-// none matches no sample.
-func none(sample) bool { return false }
-
 // holdersOf asks a node for each key of the load, and returns the ids of the nodes that hold them.
 func holdersOf(t *testing.T, n *harness.Node) map[string]string {
 	t.Helper()
 	holders := map[string]string{}
 	look := int64(0)
 	for i := range loadKeys {
-		a, err := n.Check(inTime(t), harness.Check{Limit: "api", Key: loadKey(i), Cost: &look})
+		a, err := n.Check(fixture.InTime(t), harness.Check{Limit: "api", Key: loadKey(i), Cost: &look})
 		if err != nil || a.Degraded {
 			t.Fatalf("looking at %s: %+v, %v", loadKey(i), a, err)
 		}
@@ -162,9 +50,6 @@ func holdersOf(t *testing.T, n *harness.Node) map[string]string {
 	}
 	return holders
 }
-
-// twentyBurst is the burst of limit twenty of loadLimits.
-const twentyBurst = 20
 
 // generations is a load on buckets that hold twenty tokens and do not refill. Each slot checks one bucket
 // until it must be empty, and then goes on to the next. If tokens are forgotten, a bucket gives more than
@@ -178,3 +63,50 @@ func (g *generations) check(client, i int) harness.Check {
 
 // generationAsks is how often a slot checks one bucket.
 const generationAsks = 30
+
+// tokensLeft counts the buckets of spend by the tokens that they have left. It waits until holders have decided
+// that for each one. A check that arrives late takes nothing.
+func tokensLeft(t *testing.T, nodes []*harness.Node, kind string) map[int64]int {
+	t.Helper()
+	left := map[int64]int{}
+	for i := range fixture.SplitKeys {
+		c := harness.Check{Limit: "ten", Key: fmt.Sprintf("%s-%d", kind, i), Cost: new(int64)}
+		var a harness.Answer
+		wait.For(t, harness.Slow, "a holder to decide "+c.Key, func() bool {
+			var err error
+			a, err = nodes[i%len(nodes)].Check(fixture.InTime(t), c)
+			return err == nil && !a.Degraded
+		})
+		left[a.Remaining]++
+	}
+	return left
+}
+
+// fill makes that many buckets, each with one token taken.
+func fill(t *testing.T, c *harness.Cluster, limit string, buckets int) {
+	t.Helper()
+	const each = 1000
+	nodes := fixture.Running(c)
+	var next atomic.Int64
+	var callers sync.WaitGroup
+	for range 8 {
+		callers.Go(func() {
+			for b := int(next.Add(1)) - 1; b < buckets/each; b = int(next.Add(1)) - 1 {
+				checks := make([]harness.Check, each)
+				for i := range checks {
+					checks[i] = harness.Check{Limit: limit, Key: strconv.Itoa(b*each + i)}
+				}
+				body, err := json.Marshal(map[string]any{"checks": checks})
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				reply, err := harness.Do(fixture.InTime(t), http.MethodPost, "http://"+nodes[b%len(nodes)].HTTP+"/v1/checks", body, nil)
+				if err != nil || reply.Status != http.StatusOK || strings.Count(string(reply.Body), `"allowed":true`) != each {
+					t.Errorf("batch %d: status %d, %v", b, reply.Status, err)
+				}
+			}
+		})
+	}
+	callers.Wait()
+}

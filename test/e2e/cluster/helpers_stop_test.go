@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/testseed"
 	"github.com/tokenring/tokenring/test/support/wait"
@@ -64,7 +65,7 @@ func askEach(t *testing.T, nodes []*harness.Node, cost func(i int) int64) map[st
 				c := stopCheck(i)
 				c.Cost = new(cost(i))
 				begin := time.Now()
-				a, err := nodes[i/many%len(nodes)].Check(inTime(t), c)
+				a, err := nodes[i/many%len(nodes)].Check(fixture.InTime(t), c)
 				if err != nil || a.Degraded {
 					t.Errorf("looking at %s: %+v, %v", c.Key, a, err)
 				}
@@ -81,7 +82,7 @@ func askEach(t *testing.T, nodes []*harness.Node, cost func(i int) int64) map[st
 // assessLevels compares buckets before and after all nodes have stopped, with the checks in between. Tokens
 // that were taken before the time saved may not come back. Those that were taken later may be forgotten. A
 // check without an answer may have taken a token or not.
-func assessLevels(t *testing.T, before, after map[string]level, samples []sample, saved time.Time) {
+func assessLevels(t *testing.T, before, after map[string]level, samples []fixture.Sample, saved time.Time) {
 	t.Helper()
 	type spending struct{ kept, late, unsure int64 }
 	spent := map[string]*spending{}
@@ -90,16 +91,16 @@ func assessLevels(t *testing.T, before, after map[string]level, samples []sample
 	}
 	var sum spending
 	for _, s := range samples {
-		to := spent[s.key]
+		to := spent[s.Key]
 		switch {
-		case errors.Is(s.err, syscall.ECONNREFUSED): // it has reached no node
-		case s.err != nil || s.answer.Degraded:
+		case errors.Is(s.Err, syscall.ECONNREFUSED): // it has reached no node
+		case s.Err != nil || s.Answer.Degraded:
 			to.unsure++
 			sum.unsure++
-		case s.answer.Allowed && s.at.Before(saved):
+		case s.Answer.Allowed && s.At.Before(saved):
 			to.kept++
 			sum.kept++
-		case s.answer.Allowed:
+		case s.Answer.Allowed:
 			to.late++
 			sum.late++
 		}
@@ -153,15 +154,6 @@ func awaitSnapshots(t *testing.T, nodes []*harness.Node) {
 	}
 }
 
-// inRandomOrder starts all nodes without waiting for any.
-func inRandomOrder(t *testing.T, nodes []*harness.Node) (order string) {
-	for _, i := range testseed.Rand(t).Perm(len(nodes)) {
-		nodes[i].Restart()
-		order = strings.TrimSpace(order + " " + nodes[i].ID)
-	}
-	return order
-}
-
 // An edited is what edits have made of a limit: its burst, 0 if it was deleted, and that of its override for
 // the key vip, 0 if there is none.
 type edited struct{ burst, vip int64 }
@@ -211,8 +203,8 @@ func newEditors() *editors {
 }
 
 // start lets them edit, each asking the nodes of a load in turn.
-func (e *editors) start(t *testing.T, l *load) {
-	e.nodes = func() []*harness.Node { return *l.nodes.Load() }
+func (e *editors) start(t *testing.T, l *fixture.Load) {
+	e.nodes = func() []*harness.Node { return *l.Nodes.Load() }
 	e.stop = make(chan struct{})
 	for editor := range editorCount {
 		e.editing.Go(func() {
@@ -220,7 +212,7 @@ func (e *editors) start(t *testing.T, l *load) {
 				select {
 				case <-e.stop:
 					return
-				case <-time.After(pace):
+				case <-time.After(fixture.Pace):
 					e.edit(t, editor, i)
 				}
 			}
@@ -259,7 +251,7 @@ func (e *editors) edit(t *testing.T, editor, i int) {
 		may = []edited{next}
 	}
 	nodes := e.nodes()
-	reply, err := harness.Do(inTime(t), method, "http://"+nodes[(editor+i)%len(nodes)].Admin+path, []byte(body), nil)
+	reply, err := harness.Do(fixture.InTime(t), method, "http://"+nodes[(editor+i)%len(nodes)].Admin+path, []byte(body), nil)
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	switch {

@@ -3,14 +3,10 @@ package cluster
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net"
 	"net/http"
-	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -20,24 +16,11 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
-	"github.com/tokenring/tokenring/test/internal/speed"
-	"github.com/tokenring/tokenring/test/support/certs"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/testneed"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
-
-// full is set if CHAOS=full asks for the longest form of the tests that have one.
-var full = os.Getenv("CHAOS") == "full"
-
-// chaosForm returns the second value if full is set or speed is asserted, and the first one otherwise.
-func chaosForm[T any](usual, longest T) T {
-	if full || speed.Asserted() {
-		return longest
-	}
-	return usual
-}
 
 // A way is one of the protocols in which clients ask a node.
 type way struct {
@@ -144,36 +127,8 @@ func (c *connections) close() {
 	}
 }
 
-// inTime returns a context that ends after harness.Slow.
-func inTime(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), harness.Slow)
-	t.Cleanup(cancel)
-	return ctx
-}
-
-// quantile returns the value that the given part of sorted durations does not exceed.
-func quantile(sorted []time.Duration, q float64) time.Duration {
-	if len(sorted) == 0 {
-		return 0
-	}
-	return sorted[min(len(sorted)-1, int(q*float64(len(sorted))))]
-}
-
-// running returns the nodes of a cluster whose processes run.
-func running(c *harness.Cluster) []*harness.Node {
-	return slices.DeleteFunc(c.Nodes(), func(n *harness.Node) bool { return !n.Running() })
-}
-
 func without(nodes []*harness.Node, n *harness.Node) []*harness.Node {
 	return slices.DeleteFunc(slices.Clone(nodes), func(other *harness.Node) bool { return other == n })
-}
-
-// ownerOf returns the node that decides for the key of a check. In Redis mode, that is the first one.
-func ownerOf(t *testing.T, c *harness.Cluster, check harness.Check) *harness.Node {
-	t.Helper()
-	nodes := running(c)
-	id := mustCheck(t, nodes[0], harness.Check{Limit: check.Limit, Key: check.Key}, 0).Node
-	return nodes[slices.IndexFunc(nodes, func(n *harness.Node) bool { return n.ID == id })]
 }
 
 // ownAddress returns an address of this machine that is not loopback. A connection to it looks as if it came
@@ -246,38 +201,3 @@ func whileRestarted(c *harness.Cluster, n *harness.Node, do func(key string)) in
 	c.WaitSettled(false)
 	return keys.Load()
 }
-
-// secured returns the flags of a node with encryption. Nodes with the same authority and the same letters can
-// form a cluster.
-func secured(t *testing.T, dir string, a *certs.Authority, letters ...string) []string {
-	t.Helper()
-	cert, key, ca := a.Issue(t, dir, "node")
-	return []string{"--require-secure", "--gossip-keys", keyFile(t, dir, letters...), "--peer-cert", cert, "--peer-key", key, "--peer-ca", ca}
-}
-
-// keyFile writes a file of gossip keys. Each key is one letter, repeated.
-func keyFile(t *testing.T, dir string, letters ...string) string {
-	t.Helper()
-	text := "# keys of gossip\n"
-	for _, letter := range letters {
-		text += gossipKey(t, letter) + "\n"
-	}
-	path := filepath.Join(dir, "gossip.keys")
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return path
-}
-
-// gossipKey returns the key of a letter in base64.
-func gossipKey(t *testing.T, letter string) string {
-	t.Helper()
-	text, err := json.Marshal([]byte(strings.Repeat(letter, 32))) // JSON has bytes as base64
-	if err != nil {
-		t.Fatal(err)
-	}
-	return strings.Trim(string(text), `"`)
-}
-
-// shutOut is what a node logs if it does not have the gossip keys of its seeds.
-const shutOut = "its --gossip-keys differ from those of a seed"

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 )
 
@@ -19,22 +20,22 @@ const (
 var reservePermit = harness.Check{Limit: "vendor", Key: "api", MaxWaitMS: 5000}
 
 // startWorkers runs the workers as a load. Each of its samples is a check.
-func startWorkers(t *testing.T, nodes []*harness.Node) *load {
+func startWorkers(t *testing.T, nodes []*harness.Node) *fixture.Load {
 	ctx, cancel := context.WithCancel(t.Context())
-	l := &load{stop: cancel}
-	l.ask(nodes...)
+	l := &fixture.Load{Stop: cancel}
+	l.Ask(nodes...)
 	for worker := range workers {
-		l.clients.Go(func() {
+		l.Clients.Go(func() {
 			for i := 0; ctx.Err() == nil; i++ {
-				s := l.one(worker, i, reservePermit)
+				s := l.One(worker, i, reservePermit)
 				select {
 				case <-ctx.Done():
-				case <-time.After(time.Duration(s.answer.WaitMS+s.answer.RetryAfterMS) * time.Millisecond):
+				case <-time.After(time.Duration(s.Answer.WaitMS+s.Answer.RetryAfterMS) * time.Millisecond):
 				}
 			}
 		})
 	}
-	t.Cleanup(func() { l.end() })
+	t.Cleanup(func() { l.End() })
 	return l
 }
 
@@ -43,18 +44,18 @@ func startWorkers(t *testing.T, nodes []*harness.Node) *load {
 type start struct{ earliest, latest time.Time }
 
 // starts returns the permits among the samples that match, ordered by their latest time.
-func starts(samples []sample, match func(sample) bool) (all []start) {
+func starts(samples []fixture.Sample, match func(fixture.Sample) bool) (all []start) {
 	for _, s := range samples {
-		if s.err == nil && s.answer.Allowed && match(s) {
-			latest := s.at.Add(time.Duration(s.answer.WaitMS) * time.Millisecond)
-			all = append(all, start{latest.Add(-s.took - time.Millisecond), latest}) // wait_ms is rounded up
+		if s.Err == nil && s.Answer.Allowed && match(s) {
+			latest := s.At.Add(time.Duration(s.Answer.WaitMS) * time.Millisecond)
+			all = append(all, start{latest.Add(-s.Took - time.Millisecond), latest}) // wait_ms is rounded up
 		}
 	}
 	slices.SortFunc(all, func(a, b start) int { return a.latest.Compare(b.latest) })
 	return all
 }
 
-func decided(s sample) bool { return !s.answer.Degraded }
+func decided(s fixture.Sample) bool { return !s.Answer.Degraded }
 
 // crowding looks at all intervals, and counts only the starts that are certainly inside. It returns the most starts in one
 // second, and the most by which an interval of any length exceeds a burst of one at a rate per second. With narrow bounds,

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/redistest"
 	"github.com/tokenring/tokenring/test/support/testneed"
@@ -38,10 +39,10 @@ func TestLookupGivesCommandsThatWork(t *testing.T) {
 			allowed := func(limit, key string) bool {
 				if limit == "envoy" {
 					call := `{"domain": "shop.eu", "descriptors": [{"entries": [{"key": "user", "value": "` + key + `"}]}]}`
-					reply, err := harness.Do(inTime(t), "POST", "http://"+n.HTTP+"/json", []byte(call), nil)
+					reply, err := harness.Do(fixture.InTime(t), "POST", "http://"+n.HTTP+"/json", []byte(call), nil)
 					return err == nil && reply.Status == 200
 				}
-				a, err := n.Check(inTime(t), harness.Check{Limit: limit, Key: key})
+				a, err := n.Check(fixture.InTime(t), harness.Check{Limit: limit, Key: key})
 				return err == nil && a.Allowed
 			}
 			lookUp := func(key string) string {
@@ -103,7 +104,7 @@ func TestLookupMissesNothingThatDenies(t *testing.T) {
   - {name: tokens, quota: 1/876000h, identify: "header:Authorization", secret: true}
 `}).Nodes()[0]
 	allowed := func(c harness.Check) bool {
-		a, err := n.Check(inTime(t), c)
+		a, err := n.Check(fixture.InTime(t), c)
 		return err == nil && a.Allowed
 	}
 	expect := func(parts []string, args ...string) {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/certs"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/wait"
@@ -47,7 +48,7 @@ func TestOperatorsElsewhere(t *testing.T) {
 			t.Errorf("members at %s with %q: %s, want %s", c.addr, c.settings, out, c.said)
 		}
 	}
-	reply, err := harness.Do(inTime(t), http.MethodGet, "http://"+metrics+"/metrics", nil, nil)
+	reply, err := harness.Do(fixture.InTime(t), http.MethodGet, "http://"+metrics+"/metrics", nil, nil)
 	if err != nil || !strings.Contains(string(reply.Body), "tls_required") {
 		t.Errorf("metrics in plain text: %d %.100s, %v", reply.Status, reply.Body, err)
 	}

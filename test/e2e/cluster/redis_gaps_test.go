@@ -7,6 +7,7 @@ import (
 	"time"
 
 	export "github.com/tokenring/tokenring/node/usage"
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/redistest"
 	"github.com/tokenring/tokenring/test/support/wait"
@@ -41,19 +42,19 @@ func TestGapsInRedisMode(t *testing.T) {
 		t.Helper()
 		proxy.Switch(down)
 		server.Do("client", "kill", "type", "normal")
-		if a, err := debtor.Check(inTime(t), harness.Check{Limit: "api", Key: "k"}); err != nil || !a.Allowed || !a.Degraded {
+		if a, err := debtor.Check(fixture.InTime(t), harness.Check{Limit: "api", Key: "k"}); err != nil || !a.Allowed || !a.Degraded {
 			t.Fatalf("a check without Redis got %+v, %v", a, err)
 		}
 	}
 
 	owe()
-	page := exportUsage(t, reporter, "api")
+	page := fixture.ExportUsage(t, reporter, "api")
 	if !slices.ContainsFunc(page.Incomplete, func(g export.Gap) bool { return g.Reason == export.Pending && g.Node == debtor.ID }) {
 		t.Fatalf("while another node owes usage, the report has the gaps %+v", page.Incomplete)
 	}
 	proxy.Switch(server)
-	wait.For(t, harness.Slow, "a complete report", func() bool { page = exportUsage(t, reporter, "api"); return page.Complete })
-	if expectUsage(t, page, map[string]int64{"k": 1}); len(page.Gaps) > 0 {
+	wait.For(t, harness.Slow, "a complete report", func() bool { page = fixture.ExportUsage(t, reporter, "api"); return page.Complete })
+	if fixture.ExpectUsage(t, page, map[string]int64{"k": 1}); len(page.Gaps) > 0 {
 		t.Errorf("all is paid, and the report has the gaps %+v", page.Gaps)
 	}
 
@@ -75,7 +76,7 @@ func TestGapsInRedisMode(t *testing.T) {
 	if len(open) != 1 || open[0].Reason != export.Lost || open[0].Node != debtor.ID || !slices.Equal(open[0].Limits, []string{"api"}) {
 		t.Fatalf("after the restarts, the open gaps are %+v", open)
 	}
-	if exportUsage(t, debtor, "api").Complete || !exportUsage(t, debtor, "other").Complete {
+	if fixture.ExportUsage(t, debtor, "api").Complete || !fixture.ExportUsage(t, debtor, "other").Complete {
 		t.Error("expected that only the report of api is incomplete")
 	}
 	if got := reporter.Metric("tokenring_usage_gaps"); got != 1 {
@@ -90,7 +91,7 @@ func TestGapsInRedisMode(t *testing.T) {
 		n.Restart(direct...)
 	}
 	c.WaitReady()
-	page = exportUsage(t, reporter, "api")
+	page = fixture.ExportUsage(t, reporter, "api")
 	if !page.Complete || len(page.Gaps) != 1 || page.Gaps[0].AcceptedFor != "outage" {
 		t.Errorf("after the acceptance and a crash with a healthy Redis, the report has the gaps %+v", page.Gaps)
 	}

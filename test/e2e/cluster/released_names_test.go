@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/certs"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/released"
@@ -74,7 +75,7 @@ var operatorRequests = []request{
 // Programs, gateways and dashboards of users rely on the routes, fields, headers, codes and metrics of a
 // node. None that was released may go.
 func TestReleasedHTTP(t *testing.T) {
-	flags := append(secured(t, t.TempDir(), certs.New(t), "a"), "--on-failure", "local", "--zone", "a")
+	flags := append(fixture.Secured(t, t.TempDir(), certs.New(t), "a"), "--on-failure", "local", "--zone", "a")
 	n := harness.Start(t, harness.Config{Nodes: 1, Flags: flags, Limits: `limits:
   - {name: api, rate: 100/h, burst: 20}
   - {name: shadow, rate: 1/m, burst: 1, shadow: true}
@@ -94,7 +95,7 @@ func TestReleasedHTTP(t *testing.T) {
 // namesOfGaps returns the names that users see only while a usage report has a gap.
 func namesOfGaps(t *testing.T) (names []string) {
 	n := startBilled(t, 1).Nodes()[0]
-	chargeKeys(t, n, 1, 1)
+	fixture.ChargeKeys(t, n, 1, 1)
 	n.Command("limits", "set", "api", "--unlimited", "--unset", "keep-usage")
 	sent(t, n.HTTP, request{"POST", "/v1/check", `{"limit":"api","key":"k"}`, 200})
 	n.Command("limits", "set", "api", "--quota", "5/876000h", "--keep-usage", "35d")
@@ -118,7 +119,7 @@ func namesOfGaps(t *testing.T) (names []string) {
 // fields.
 func sent(t *testing.T, port string, r request) (names []string) {
 	t.Helper()
-	reply, err := harness.Do(inTime(t), r.method, "http://"+port+r.path, []byte(r.body), nil)
+	reply, err := harness.Do(fixture.InTime(t), r.method, "http://"+port+r.path, []byte(r.body), nil)
 	if err != nil || reply.Status != r.status {
 		t.Errorf("%s %s with %.100s is answered %d %s, %v, want %d",
 			r.method, r.path, r.body, reply.Status, reply.Body, err, r.status)

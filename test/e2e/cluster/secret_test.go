@@ -11,11 +11,9 @@ import (
 	"testing"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
-	"github.com/tokenring/tokenring/test/support/long"
 	"github.com/tokenring/tokenring/test/support/redistest"
-	"github.com/tokenring/tokenring/test/support/released"
-	"github.com/tokenring/tokenring/test/support/wait"
 )
 
 const secretLimits = `limits:
@@ -34,7 +32,7 @@ func TestSecretKeys(t *testing.T) {
 			seen := map[string]string{"limits set": n.Command("limits", "set", "jobs", "--key", credential, "--concurrent", "5")}
 			allowed := func(values ...string) (count int) {
 				for i, value := range slices.Repeat(values, 4) {
-					reply, err := harness.Do(inTime(t), "GET", "http://"+nodes[i%2].HTTP+"/v1/authorize/api,jobs", nil, http.Header{"Authorization": {value}})
+					reply, err := harness.Do(fixture.InTime(t), "GET", "http://"+nodes[i%2].HTTP+"/v1/authorize/api,jobs", nil, http.Header{"Authorization": {value}})
 					if err != nil {
 						t.Fatal(err)
 					}
@@ -52,7 +50,7 @@ func TestSecretKeys(t *testing.T) {
 			if got := n.Metric(`tokenring_identify_missing_total{limit="api"}`); got != 2 || strings.Count(n.Log(), "header=Authorization") != 1 {
 				t.Errorf("%v requests without the header, want 2 and one log line", got)
 			}
-			if held, err := n.Release(inTime(t), lease); !held || err != nil {
+			if held, err := n.Release(fixture.InTime(t), lease); !held || err != nil {
 				t.Errorf("release: %t, %v", held, err)
 			}
 			for _, key := range []string{credential, digest} {
@@ -91,57 +89,4 @@ func filesIn(t *testing.T, dir string) (all string) {
 		all += string(text)
 	}
 	return all
-}
-
-// A feature is refused beside a node that lacks it, and keeps that node out while it is in use. After the feature
-// is removed, the node is rolled back, with its data directory if the release has one.
-func TestRollbackBesideAnOldNode(t *testing.T) {
-	long.Only(t)
-	const plain = `{"rate":0,"burst":10}`
-	for i, feature := range []string{`{"concurrent":10}`, `{"rate":0,"burst":10,"secret":true}`} {
-		commit := released.All(t)[i] // the last release without the feature
-		t.Run(commit, func(t *testing.T) {
-			c := harness.New(t, harness.Config{Nodes: 3, Data: i > 0})
-			n, old, release := c.Nodes()[0], c.Nodes()[2], harness.Released(t, commit)
-			old.Program = release
-			for _, n := range c.Nodes() {
-				n.Start()
-			}
-			c.WaitReady()
-			reply, err := harness.Do(inTime(t), "PUT", "http://"+n.Admin+"/v1/limits/ten", []byte(feature), nil)
-			if err != nil || !strings.Contains(string(reply.Body), "upgrade "+old.ID+" first") {
-				t.Fatalf("beside an old node: %s, %v", reply.Body, err)
-			}
-			old.Leave()
-			old.Program = ""
-			old.Start()
-			c.WaitReady()
-			n.Operate("PUT", "/v1/limits/ten", feature)
-			spend(t, c.Nodes(), "key", 10, true)
-			old.Leave()
-			old.Program = release
-			old.Start()
-			wait.For(t, harness.Slow, "the old node to be refused", func() bool { return strings.Contains(old.Log(), "it speaks versions") })
-			if old.Wait() == nil {
-				t.Error("the old node has exited without an error")
-			}
-			old.Program = ""
-			old.Start()
-			c.WaitReady()
-
-			n.Operate("PUT", "/v1/limits/ten", plain)
-			for _, n := range c.Nodes() {
-				n.Leave()
-				n.Program = release
-				n.Start()
-				c.WaitReady()
-				if len(running(c)) < 3 {
-					t.Fatal("a node was refused")
-				}
-				spend(t, c.Nodes(), "key", 3, true)
-			}
-			spend(t, c.Nodes(), "key", 1, true)
-			spend(t, c.Nodes(), "key", 1, false)
-		})
-	}
 }

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/wait"
 )
@@ -28,7 +29,7 @@ func TestSeveralLimitsAtOnce(t *testing.T) {
 		var asking sync.WaitGroup
 		for i := range 100 {
 			asking.Go(func() {
-				a, err := c.Nodes()[i%3].Check(inTime(t), harness.Check{Limits: []string{"twenty", "small"}, Key: key})
+				a, err := c.Nodes()[i%3].Check(fixture.InTime(t), harness.Check{Limits: []string{"twenty", "small"}, Key: key})
 				if err != nil || a.Degraded || !a.Allowed && a.Limit != "small" {
 					t.Errorf("%+v, %v", a, err)
 				}
@@ -50,7 +51,7 @@ func tokens(t *testing.T, n *harness.Node, limit, key string) int64 {
 	t.Helper()
 	var last harness.Answer
 	wait.For(t, harness.Slow, "a decision", func() bool {
-		a, err := n.Check(inTime(t), harness.Check{Limit: limit, Key: key, Cost: new(int64(0))})
+		a, err := n.Check(fixture.InTime(t), harness.Check{Limit: limit, Key: key, Cost: new(int64(0))})
 		last = a
 		return err == nil && !a.Degraded
 	})
@@ -75,7 +76,7 @@ func TestSeveralLimitsWhoseHolderDies(t *testing.T) {
 	for i := range 16 {
 		asking.Go(func() {
 			for ctx.Err() == nil {
-				switch a, err := nodes[i%2*2].Check(inTime(t), harness.Check{Limits: []string{"large", "quota"}, Key: key}); {
+				switch a, err := nodes[i%2*2].Check(fixture.InTime(t), harness.Check{Limits: []string{"large", "quota"}, Key: key}); {
 				case err != nil:
 					t.Errorf("a check failed: %v", err)
 					return
@@ -114,7 +115,7 @@ func keyHeldBy(t *testing.T, asked *harness.Node, holders map[string]string) str
 	for i := range 1000 {
 		key, fits := fmt.Sprint("key-", i), true
 		for limit, id := range holders {
-			a, err := asked.Check(inTime(t), harness.Check{Limit: limit, Key: key, Cost: new(int64(0))})
+			a, err := asked.Check(fixture.InTime(t), harness.Check{Limit: limit, Key: key, Cost: new(int64(0))})
 			if err != nil {
 				t.Fatal(err)
 			}

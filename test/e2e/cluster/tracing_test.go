@@ -21,8 +21,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
-	"github.com/tokenring/tokenring/test/support/long"
 	"github.com/tokenring/tokenring/test/support/wait"
 )
 
@@ -84,7 +84,7 @@ const tracedParent = "b7ad6b7169203331"
 func tracedCheck(t *testing.T, n *harness.Node, traceID, query string) (a harness.Answer) {
 	t.Helper()
 	header := http.Header{"Traceparent": {"00-" + traceID + "-" + tracedParent + "-01"}, "X-Forwarded-For": {"203.0.113.7"}}
-	reply, err := harness.Do(inTime(t), "GET", "http://"+n.HTTP+"/v1/check?"+query, nil, header)
+	reply, err := harness.Do(fixture.InTime(t), "GET", "http://"+n.HTTP+"/v1/check?"+query, nil, header)
 	if err != nil || json.Unmarshal(reply.Body, &a) != nil {
 		t.Fatalf("%s: %s, %v", query, reply.Body, err)
 	}
@@ -111,7 +111,7 @@ func TestTracesAreExported(t *testing.T) {
 			traceID := fmt.Sprintf("%016x%016x", i+1, j)
 			answers[traceID] = tracedCheck(t, n, traceID, query)
 		}
-		if _, err := n.Check(inTime(t), harness.Check{}); err != nil { // not sampled
+		if _, err := n.Check(fixture.InTime(t), harness.Check{}); err != nil { // not sampled
 			t.Fatal(err)
 		}
 	}
@@ -150,40 +150,6 @@ func TestTracesAreExported(t *testing.T) {
 			if bytes.Contains(got.exported, []byte(text)) {
 				t.Errorf("%s exported %q", n.ID, text)
 			}
-		}
-	}
-}
-
-// The collector fails some exports and then stalls. Exports may take an hour, so a check or a shutdown that waited for
-// one would exceed the test's timeouts.
-func TestTracingWithBrokenCollector(t *testing.T) {
-	long.Only(t)
-	const failures = 5
-	exports := make(chan struct{}, failures+1)
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		_, _ = io.Copy(io.Discard, r.Body) // so that the server notices the end of the connection
-		if exports <- struct{}{}; len(exports) > failures {
-			<-r.Context().Done()
-		}
-		w.WriteHeader(http.StatusInternalServerError)
-	}))
-	t.Cleanup(server.Close)
-	c := harness.New(t, harness.Config{Nodes: 1})
-	n := c.Nodes()[0]
-	n.Env = []string{
-		"OTEL_EXPORTER_OTLP_ENDPOINT=" + server.URL, "OTEL_EXPORTER_OTLP_TIMEOUT=3600000", "OTEL_BSP_EXPORT_TIMEOUT=3600000",
-		"OTEL_BSP_MAX_QUEUE_SIZE=10", "OTEL_BSP_MAX_EXPORT_BATCH_SIZE=1", "OTEL_EXPORTER_OTLP_HEADERS=malformed",
-	}
-	n.Start()
-	c.WaitReady()
-	for i := range 100 {
-		tracedCheck(t, n, fmt.Sprintf("%032x", i+1), "")
-	}
-	wait.For(t, harness.Slow, "an export to stall", func() bool { return len(exports) > failures })
-	n.Leave()
-	for text, want := range map[string]int{"tracing failed": 1, "export the last spans": 1, `msg="parse headers"`: 1} {
-		if got := strings.Count(n.Log(), text); got != want {
-			t.Errorf("the log has %s %d times, want %d", text, got, want)
 		}
 	}
 }

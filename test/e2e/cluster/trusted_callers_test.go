@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/wait"
 )
@@ -43,7 +44,7 @@ func TestCallersOnThisMachine(t *testing.T) {
 		if status := statusFrom(t, dial, n.HTTP, c.forwardedFor); (status == http.StatusOK) != c.trusted || !c.trusted && status != http.StatusForbidden {
 			t.Errorf("%s: HTTP answers %d to a key, want it trusted: %t", c.name, status, c.trusted)
 		}
-		ctx := inTime(t)
+		ctx := fixture.InTime(t)
 		if c.forwardedFor != "" {
 			ctx = metadata.AppendToOutgoingContext(ctx, "x-forwarded-for", c.forwardedFor)
 		}
@@ -70,7 +71,7 @@ func statusFrom(t *testing.T, dial func(context.Context, string) (net.Conn, erro
 	t.Helper()
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) { return dial(ctx, addr) }}
 	defer transport.CloseIdleConnections()
-	req, err := http.NewRequestWithContext(inTime(t), http.MethodGet, "http://"+addr+"/v1/check?key=somebody", nil)
+	req, err := http.NewRequestWithContext(fixture.InTime(t), http.MethodGet, "http://"+addr+"/v1/check?key=somebody", nil)
 	if err != nil {
 		t.Fatal(err)
 	}

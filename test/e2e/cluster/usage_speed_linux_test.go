@@ -1,3 +1,5 @@
+//go:build speed
+
 package cluster
 
 import (
@@ -11,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/internal/speed"
 	"github.com/tokenring/tokenring/test/support/harness"
 )
@@ -18,23 +21,22 @@ import (
 // A million keys on three nodes are exported in each format, while checks go on. Before each export, the same load runs
 // without one. The p99 is compared over all three, since one garbage collection can decide that of a few seconds.
 func TestUsageOfAMillionKeys(t *testing.T) {
-	speed.Only(t)
 	const keys, mostMemory = 1_000_000, 64e6
 	c := harness.Start(t, harness.Config{Nodes: 3, Limits: "limits: [{name: api, quota: 1000000/876000h}]"})
 	fill(t, c, "api", keys)
 	c.WaitSettled(true)
 	p99 := func(took []time.Duration) time.Duration {
 		slices.Sort(took)
-		return quantile(took, 0.99).Round(time.Microsecond)
+		return fixture.Quantile(took, 0.99).Round(time.Microsecond)
 	}
 	checksDuring := func(do func()) (took []time.Duration) {
-		l := startPacedLoad(t, 20, 10*time.Millisecond, c.Nodes(), func(client, i int) harness.Check {
+		l := fixture.StartPacedLoad(t, 20, 10*time.Millisecond, c.Nodes(), func(client, i int) harness.Check {
 			return harness.Check{Limit: "api", Key: strconv.Itoa((client*31_337 + i*7919) % keys)}
 		})
 		do()
-		for _, s := range l.end() {
-			if took = append(took, s.took); s.err != nil || s.answer.Degraded {
-				t.Fatalf("a caller of %s got %+v, %v", s.asked, s.answer, s.err)
+		for _, s := range l.End() {
+			if took = append(took, s.Took); s.Err != nil || s.Answer.Degraded {
+				t.Fatalf("a caller of %s got %+v, %v", s.Asked, s.Answer, s.Err)
 			}
 		}
 		return took

@@ -7,11 +7,12 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/wait"
 )
 
-// zoneLimits has a limit of each kind. Their buckets hold twentyBurst tokens, and none comes back during a test.
+// zoneLimits has a limit of each kind. Their buckets hold fixture.TwentyBurst tokens, and none comes back during a test.
 const zoneLimits = `
 limits:
   - {name: rate, rate: 1/100h, burst: 20}
@@ -59,7 +60,7 @@ func (c zonedCluster) in(zone string) []*harness.Node {
 // awaitZoneCopies waits for the state in which the loss of a zone is promised to reset nothing.
 func (c zonedCluster) awaitZoneCopies(t *testing.T) {
 	t.Helper()
-	wait.For(t, harness.Slow, "a replica of each partition in another zone", func() bool { return sumOf(c.Cluster, withoutZoneCopy) == 0 })
+	wait.For(t, harness.Slow, "a replica of each partition in another zone", func() bool { return fixture.SumOf(c.Cluster, withoutZoneCopy) == 0 })
 }
 
 // awaitReplicas waits until there are as many replicas as buckets. No load may make new buckets meanwhile.
@@ -67,7 +68,7 @@ func (c zonedCluster) awaitReplicas(t *testing.T) {
 	t.Helper()
 	var buckets, replicas float64
 	if wait.Until(harness.Slow, func() bool {
-		buckets, replicas = sumOf(c.Cluster, "tokenring_keys"), sumOf(c.Cluster, "tokenring_copies")
+		buckets, replicas = fixture.SumOf(c.Cluster, "tokenring_keys"), fixture.SumOf(c.Cluster, "tokenring_copies")
 		return buckets == replicas
 	}) != nil {
 		t.Fatalf("%v buckets have %v replicas after %v", buckets, replicas, harness.Slow)
@@ -120,7 +121,7 @@ func (u knownUsage) audit(t *testing.T, nodes []*harness.Node, after string) {
 	}
 	lost, excess, undecided := 0, 0, 0
 	for i, a := range askInShares(t, nodes, peeks) {
-		switch want := twentyBurst - *u[i].Cost; {
+		switch want := fixture.TwentyBurst - *u[i].Cost; {
 		case a.Degraded || a.Error != nil:
 			undecided++
 		case a.Remaining > want:
@@ -157,7 +158,7 @@ func askInShares(t *testing.T, nodes []*harness.Node, checks []harness.Check) []
 // onlyFull skips a test unless CHAOS=full.
 func onlyFull(t *testing.T) {
 	t.Helper()
-	if !full {
+	if !fixture.Chaos {
 		t.Skip("takes long: make chaos runs it")
 	}
 }
@@ -169,7 +170,7 @@ func (c zonedCluster) killEach(t *testing.T, u knownUsage, victims ...*harness.N
 		c.awaitReplicas(t)
 		n.Kill()
 		c.WaitSettled(false)
-		u.audit(t, running(c.Cluster), "the kill of "+n.ID)
+		u.audit(t, fixture.Running(c.Cluster), "the kill of "+n.ID)
 		c.start(n)
 	}
 }

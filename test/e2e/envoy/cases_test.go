@@ -12,10 +12,8 @@ import (
 
 	rlsv3 "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
 	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
-	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/tokenring/tokenring/test/support/harness"
-	"github.com/tokenring/tokenring/test/support/long"
 	"github.com/tokenring/tokenring/test/support/wait"
 )
 
@@ -235,42 +233,6 @@ func TestChangedRules(t *testing.T) {
 	}
 	write("shop.yaml", "domain: shop\ndescriptors: [{key: colour, rate_limit: {unit: day, requests_per_unit: 2}}]")
 	everywhere("other rules", "user=u1", "OK: OK")
-}
-
-// Cases 18, 25, 26 and 28: nodes that run under the name of the reference server take its variables.
-func TestVariables(t *testing.T) {
-	long.Only(t)
-	dir := filepath.Dir(configFile(t, config))
-	more := "domain: shop\ndescriptors: [{key: colour, rate_limit: {unit: day, requests_per_unit: 3}}]"
-	if err := os.WriteFile(filepath.Join(dir, "more.yaml"), []byte(more), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	for _, c := range []struct {
-		variable, descriptor, want string
-	}{
-		{"SHADOW_MODE=true", "user=ban", `^{"overallCode":"OK","statuses":\[{"code":"OVER_LIMIT"`},
-		{"LIMIT_RESPONSE_HEADERS_ENABLED=true", "user=u12",
-			`"responseHeadersToAdd":\[{"key":"RateLimit-Limit","value":"5"},{"key":"RateLimit-Remaining","value":"4"},{"key":"RateLimit-Reset","value":"\d+"}\]`},
-		{"LOG_LEVEL=info", "colour=red", `"limitRemaining":2`}, // the rules of both files count
-		{"RESPONSE_DYNAMIC_METADATA=true", "user=u12", `"dynamicMetadata":{"descriptors":\[{"entries":\["user=u12"\]}\],"domain":"shop"}`},
-	} {
-		t.Run(c.variable, func(t *testing.T) {
-			ask := startReplicas(t, dir, c.variable, "MERGE_DOMAIN_CONFIG=true")
-			m, err := ask.call(requestOf(t, 0, c.descriptor))
-			if err != nil {
-				t.Fatal(err)
-			}
-			text, _ := protojson.Marshal(m)
-			if got := strings.ReplaceAll(string(text), " ", ""); !regexp.MustCompile(c.want).MatchString(got) {
-				t.Errorf("got %s, want %s", got, c.want)
-			}
-			for left := 4; left > 1; left-- {
-				if got, want := ask.ask(0, "user=everywhere"), fmt.Sprintf("OK: OK %d/5 DAY per-user", left); got != want {
-					t.Errorf("the replicas do not count together: got %s, want %s", got, want)
-				}
-			}
-		})
-	}
 }
 
 // Callers bring different limits for one key, as routes of one Envoy may. What was used counts for both.

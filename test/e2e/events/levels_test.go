@@ -10,7 +10,6 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/test/support/harness"
-	"github.com/tokenring/tokenring/test/support/long"
 	"github.com/tokenring/tokenring/test/support/redistest"
 	"github.com/tokenring/tokenring/test/support/wait"
 )
@@ -75,32 +74,6 @@ func TestThresholdsFollowTheLevel(t *testing.T) {
 			"threshold big already 80% of 1000: 1", "threshold big downgraded starter 80% of 2000: 1", "threshold big uneven 80% of 1000: 1",
 			"threshold big uneven 100% of 1000: 1", "threshold big refunded 80% of 1000: 2", "threshold big reset 80% of 1000: 2")
 	})
-}
-
-func TestRestartsRepeatNoThreshold(t *testing.T) {
-	long.Only(t)
-	c := harness.Start(t, harness.Config{Nodes: 2, Limits: quotasFile, Data: true, Flags: patient})
-	nodes, want := c.Nodes(), []string{}
-	useAll := func(cost int64) {
-		for i := range 20 {
-			send(t, nodes[i%2:], 1, harness.Check{Limit: "hidden", Key: fmt.Sprint(i), Cost: &cost})
-		}
-	}
-	for i := range 20 {
-		want = append(want, "threshold hidden "+bucket.Digest(fmt.Sprint(i))+" 80% of 100: 1")
-	}
-	useAll(80)
-	for _, stop := range []func(*harness.Node){(*harness.Node).Leave, (*harness.Node).Kill} {
-		for _, n := range nodes {
-			stop(n)
-		}
-		for _, n := range nodes {
-			n.Restart()
-		}
-		c.WaitSettled(true)
-		useAll(1)
-		expectTally(t, read(t, nodes[0], "type=threshold").Events, want...)
-	}
 }
 
 func TestAStallOfRedisLosesNoThreshold(t *testing.T) {

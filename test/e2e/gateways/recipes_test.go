@@ -5,6 +5,7 @@ package gateways
 import (
 	"bufio"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"regexp"
@@ -28,7 +29,7 @@ var recipes = map[string]int{
 	"Workers under a vendor's rate":       1,
 	"Wait in a shell script":              1,
 	"Wait at a gateway":                   1,
-	"Workers under a vendor's two limits": 2, // test/e2e/cluster/vendor_recipe_test.go
+	"Workers under a vendor's two limits": 2, // test/e2e/cluster
 	"Priorities":                          1,
 	"SaaS plans":                          7,
 	"Quota notices":                       1,
@@ -139,4 +140,24 @@ func sendRaw(t *testing.T, from, to, line string, headers ...string) harness.Rep
 	}
 	defer resp.Body.Close()
 	return harness.Reply{Status: resp.StatusCode, Header: resp.Header}
+}
+
+// These tests put the code of docs/clients.md between what it leaves to the reader, and run it against a node.
+
+const (
+	guide       = "clients.md"
+	skipping    = "Skip static files and health checks"
+	guideLimits = "limits: [{name: api, rate: 1/h, burst: 2}, {name: default, rate: 1/h, burst: 2}]"
+)
+
+func TestEveryBlockOfTheGuideIsTested(t *testing.T) {
+	tested := map[string]int{
+		"First check": 2, "Limit a route": 4, skipping: 4, "Count only some responses": 1, "Slots": 1, "Test without a node": 2,
+		"Verify the limit": 1, "Go client": 2, "Embedded node": 1,
+	}
+	page := pageBlocks(t, guide)
+	delete(page, "Install") // test/e2e/manual accounts for commands
+	if !maps.EqualFunc(page, tested, func(blocks []string, n int) bool { return len(blocks) == n }) {
+		t.Errorf("the tests run %v, and the page has %q", tested, page)
+	}
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -14,7 +13,6 @@ import (
 
 	"github.com/tokenring/tokenring/test/internal/packages"
 	"github.com/tokenring/tokenring/test/support/harness"
-	"github.com/tokenring/tokenring/test/support/long"
 )
 
 // A vendor stands in for the one of the recipes. Its rate is so low that workers who do not wait are too fast even on a
@@ -85,24 +83,6 @@ func TestRecipeWaitOverHTTP(t *testing.T) {
 	if !strings.Contains(string(out), "RateLimited") || len(v.taken()) > 0 {
 		t.Errorf("a blocked worker printed %s, expected RateLimited and no request", out)
 	}
-}
-
-func TestRecipeWaitInGo(t *testing.T) {
-	long.Only(t)
-	t.Parallel()
-	v := newVendor(t, "")
-	v.term.save(t, "main.go", replaced(t, v.calledBy(t, program(t, "orders/main.go")), "127.0.0.1:8081", v.term.node.GRPC))
-	v.term.build(t, "worker")
-	v.wantPaced(t, func() { v.term.run(t, "./worker") })
-}
-
-// build compiles main.go against this module.
-func (term terminal) build(t *testing.T, binary string) {
-	module, err := os.Getwd()
-	if err != nil {
-		t.Fatal(err)
-	}
-	term.run(t, fmt.Sprintf(`go -C %q build -ldflags "-s -w" -o "$PWD/%s" "$PWD/main.go"`, module, binary))
 }
 
 func TestRecipeWaitAndPauseInAShellScript(t *testing.T) {

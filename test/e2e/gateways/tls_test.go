@@ -19,7 +19,6 @@ import (
 
 	"github.com/tokenring/tokenring/test/support/certs"
 	"github.com/tokenring/tokenring/test/support/harness"
-	"github.com/tokenring/tokenring/test/support/long"
 	"github.com/tokenring/tokenring/test/support/wait"
 )
 
@@ -193,31 +192,6 @@ func TestNodeNoticesAWrongCA(t *testing.T) {
 			newClient(t, "127.0.25.8").get(g.url("/"))
 			wait.For(t, harness.Slow, "the node's warning", func() bool { return strings.Contains(node.Log(), "a TLS handshake failed") })
 		})
-	}
-}
-
-// A stalled node accepts connections, but does not finish their handshakes. Afterwards, these take longer than the connect
-// timeouts without TLS, as in a burst. The gateways have the shipped timeouts.
-func TestStalledNodeWithTLS(t *testing.T) {
-	long.Only(t)
-	node, c := startTLSNode(t, commonNameCA(t)), newClient(t, "127.0.25.9")
-	p := startSlowTap(t, node.HTTP, 120*time.Millisecond)
-	node.Stop()
-	gateways := map[string]*gateway{}
-	for _, s := range servers {
-		g := s.start(t, []string{p.addr, p.addr, p.addr}, s.tls(t, node.ca), s.limit("large"))
-		gateways[s.program] = g
-		sent := time.Now()
-		got := c.get(g.url("/"))
-		took := time.Since(sent)
-		t.Logf("%s responded after %v", s.program, took)
-		if got.Status != http.StatusOK || took > late {
-			t.Errorf("%s responded with %d, expected it to fail open soon", s.program, got.Status)
-		}
-	}
-	node.Continue()
-	for program, g := range gateways {
-		wait.For(t, harness.Slow, program+" to return to the node", func() bool { return isDecided(c.get(g.url("/"))) })
 	}
 }
 

@@ -133,3 +133,6 @@ func TestMonitoringPanels(t *testing.T) {
 		}
 	}
 }
+
+// selectors are the parts of an expression that choose series by name and labels.
+var selectors = regexp.MustCompile(`\b(up|tokenring_\w+|process_\w+)\b(\{[^}]*\})?`)

@@ -136,3 +136,8 @@ func TestShortForm(t *testing.T) {
 		t.Errorf("got %+v", s)
 	}
 }
+
+func TestMain(m *testing.M) { harness.Main(m) }
+
+// short is the seed of the short form. TestShortForm says what it was chosen for.
+const short = Zoned + WithMinimum + 5948

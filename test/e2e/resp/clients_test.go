@@ -4,10 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"os"
-	"os/exec"
 	"slices"
-	"strings"
 	"testing"
 
 	redigo "github.com/gomodule/redigo/redis"
@@ -15,8 +12,6 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/tokenring/tokenring/test/support/harness"
-	"github.com/tokenring/tokenring/test/support/long"
-	"github.com/tokenring/tokenring/test/support/testneed"
 )
 
 // Case 40: clients connect with their defaults, and get the answer of redis-cell.
@@ -78,34 +73,6 @@ func TestClusterClientAtOneAddress(t *testing.T) {
 	take(9)
 	nodes[0].Leave()
 	take(8)
-}
-
-// Case 40 with the clients of Debian. Each script asks as a plain client, in a transaction, and ten times as a cluster client.
-func TestClientsOfDebian(t *testing.T) {
-	long.Only(t)
-	host, port, _ := net.SplitHostPort(harness.Start(t, config(3)).Nodes()[0].RESP)
-	for name, c := range map[string]struct {
-		command []string
-		answers int
-	}{
-		"redis-tools":   {[]string{"sh", "testdata/client.sh"}, 3},
-		"python3-redis": {[]string{"/usr/bin/python3", "testdata/client.py"}, 12},
-		"node-redis":    {[]string{"node", "testdata/client.js"}, 12},
-		"php-redis":     {[]string{"php", "testdata/client.php"}, 12},
-	} {
-		t.Run(name, func(t *testing.T) {
-			if _, err := os.Stat("/usr/share/doc/" + name); err != nil {
-				testneed.Missing(t, "the Debian package %s", name)
-			}
-			ctx, cancel := context.WithTimeout(t.Context(), harness.Slow)
-			defer cancel()
-			cmd := exec.CommandContext(ctx, testneed.Program(t, c.command[0]), c.command[1], host, port)
-			cmd.Env, cmd.Stderr = append(os.Environ(), "NODE_PATH=/usr/share/nodejs"), t.Output()
-			if got, err := cmd.Output(); err != nil || string(got) != strings.Repeat("0,16,15,-1,2\n", c.answers) {
-				t.Errorf("%v:\n%s", err, got)
-			}
-		})
-	}
 }
 
 // Debian has none of these clients, or older releases. So the test sends what they send when they connect.

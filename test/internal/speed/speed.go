@@ -1,7 +1,7 @@
 // Package speed separates assertions that depend on the speed of the machine from those that hold on any machine.
 //
-// They apply only with SPEED=1, which `make speed` sets, and need an idle machine. test/scripts/select.sh selects the tests of all
-// files that use this package. A time that the manual promises also needs a test on a virtual clock, which always runs.
+// They apply only with SPEED=1, which `make speed` sets, and need an idle machine. It runs the files with _timed_ or
+// _speed_ in their names. A time that the manual promises also needs a test on a virtual clock, which always runs.
 // A count of tokens, checks or messages is not speed: give it a bound that a busy machine keeps, and report it with t.Errorf.
 package speed
 
@@ -13,14 +13,6 @@ import (
 
 // Asserted reports whether bounds of speed fail a test.
 func Asserted() bool { return os.Getenv("SPEED") == "1" }
-
-// Only skips a test that asserts nothing but speed, unless speed is asserted.
-func Only(tb testing.TB) {
-	tb.Helper()
-	if !Asserted() {
-		tb.Skip("depends on the speed of the machine: make speed runs it")
-	}
-}
 
 // slack is how much longer than its bound something may take on a busy machine.
 const slack = 10 * time.Second

@@ -2,7 +2,11 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
 	"os/exec"
 	"path"
 	"path/filepath"
@@ -26,20 +30,20 @@ func find(ctx context.Context, o options, packages []string) ([]test, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find %s: %w", o.bin, err)
 	}
-	const format = "-f={{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}} {{.Dir}}{{end}}"
-	listed, err := output(exec.CommandContext(ctx, "go", append([]string{"list", format}, packages...)...))
-	if err != nil {
+	suites, err := listSuites(ctx, o, packages)
+	if err != nil || len(suites) == 0 {
 		return nil, err
 	}
-	build := []string{"test", "-c", "-vet=off", "-ldflags=-s -w", "-o", bin + "/"}
-	if _, err := output(exec.CommandContext(ctx, "go", append(build, packages...)...)); err != nil {
+	build := o.goCommand(ctx, "test", "-c", "-vet=off", "-ldflags=-s -w", "-o", bin+"/")
+	for _, s := range suites {
+		build.Args = append(build.Args, s.ImportPath)
+	}
+	if _, err := output(build); err != nil {
 		return nil, err
 	}
 	var tests []test
-	for line := range strings.Lines(listed) {
-		var t test
-		t.pkg, t.dir, _ = strings.Cut(strings.TrimSpace(line), " ")
-		t.binary = filepath.Join(bin, path.Base(t.pkg)+".test")
+	for _, s := range suites {
+		t := test{pkg: s.ImportPath, dir: s.Dir, binary: filepath.Join(bin, path.Base(s.ImportPath)+".test")}
 		list := exec.CommandContext(ctx, t.binary, "-test.list=(?:"+o.run+")")
 		list.Dir = t.dir
 		names, err := output(list)
@@ -47,7 +51,8 @@ func find(ctx context.Context, o options, packages []string) ([]test, error) {
 			return nil, err
 		}
 		selected := slices.DeleteFunc(strings.Fields(names), func(name string) bool {
-			return strings.HasPrefix(name, "Benchmark") || o.skip != nil && o.skip.MatchString(name)
+			skipped := o.skip != nil && o.skip.MatchString(name)
+			return skipped || !slices.Contains(s.functions, name) || strings.HasPrefix(name, "Benchmark")
 		})
 		each := 1
 		if o.whole.MatchString(t.pkg) {
@@ -58,6 +63,61 @@ func find(ctx context.Context, o options, packages []string) ([]test, error) {
 		}
 	}
 	return tests, nil
+}
+
+// A suite is a package, as go list describes it.
+type suite struct {
+	ImportPath, Dir           string
+	TestGoFiles, XTestGoFiles []string
+
+	functions []string // declared in the selected test files
+}
+
+// listSuites returns the packages that have selected test files.
+func listSuites(ctx context.Context, o options, packages []string) (suites []suite, err error) {
+	listed, err := output(o.goCommand(ctx, "list", append([]string{"-json=ImportPath,Dir,TestGoFiles,XTestGoFiles"}, packages...)...))
+	if err != nil {
+		return nil, err
+	}
+	for stream := json.NewDecoder(strings.NewReader(listed)); stream.More(); {
+		var s suite
+		if err := stream.Decode(&s); err != nil {
+			return nil, fmt.Errorf("read the output of go list: %w", err)
+		}
+		if err := s.findFunctions(o); err != nil {
+			return nil, err
+		}
+		if len(s.functions) > 0 {
+			suites = append(suites, s)
+		}
+	}
+	return suites, nil
+}
+
+func (s *suite) findFunctions(o options) error {
+	allFiles := o.files == nil || o.run != ""
+	for _, name := range slices.Concat(s.TestGoFiles, s.XTestGoFiles) {
+		if !allFiles && !o.files.MatchString(path.Join(s.ImportPath, name)) {
+			continue
+		}
+		file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(s.Dir, name), nil, parser.SkipObjectResolution)
+		if err != nil {
+			return err
+		}
+		for _, decl := range file.Decls {
+			if f, ok := decl.(*ast.FuncDecl); ok {
+				s.functions = append(s.functions, f.Name.Name)
+			}
+		}
+	}
+	return nil
+}
+
+func (o options) goCommand(ctx context.Context, verb string, args ...string) *exec.Cmd {
+	if o.tags != "" {
+		args = append([]string{"-tags=" + o.tags}, args...)
+	}
+	return exec.CommandContext(ctx, "go", append([]string{verb}, args...)...)
 }
 
 // output returns the standard output of a command. If it fails, the error has its standard error.

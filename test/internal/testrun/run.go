@@ -8,6 +8,7 @@ import (
 	"io"
 	"os/exec"
 	"regexp"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -118,7 +119,7 @@ func (t test) parallel(o options) int {
 func (t test) run(ctx context.Context, o options, isolated bool) result {
 	args := []string{
 		t.binary, "-test.run=^(" + strings.Join(t.names, "|") + ")$", "-test.paniconexit0", "-test.timeout=" + o.timeout.String(),
-		"-test.short=" + strconv.FormatBool(o.short), "-test.v=" + strconv.FormatBool(o.verbose || o.json),
+		"-test.parallel=" + strconv.Itoa(min(o.parallel, runtime.GOMAXPROCS(0))), "-test.v=" + strconv.FormatBool(o.verbose || o.json),
 	}
 	if isolated {
 		args = slices.Concat(inNamespace, args)

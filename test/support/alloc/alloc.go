@@ -8,8 +8,8 @@ import (
 )
 
 // SkipUnderRace skips a test under the race detector: one whose allocations or timing the detector distorts, or a long
-// computation in one goroutine, which it would only slow down. The top-level test itself has to call it, so that CI
-// finds these tests and runs them without the detector.
+// computation in one goroutine, which it would only slow down. CI also runs the packages that import this one
+// without the detector.
 func SkipUnderRace(tb testing.TB) {
 	tb.Helper()
 	if raceDetector {

@@ -2,13 +2,10 @@ package harness_test
 
 import (
 	"context"
-	"net/http"
-	"os"
 	"testing"
 	"time"
 
 	"github.com/tokenring/tokenring/test/support/harness"
-	"github.com/tokenring/tokenring/test/support/wait"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
@@ -41,20 +38,5 @@ func TestDelay(t *testing.T) {
 		if time.Since(start) > harness.Slow {
 			t.Fatal("answers are still late")
 		}
-	}
-}
-
-// The clock of a node is an hour fast, and a moment later an hour slow.
-func TestUnsteadyClocks(t *testing.T) {
-	if os.Getenv("CHAOS") != "full" {
-		t.Skip("building the standard library anew takes minutes: make chaos does it")
-	}
-	n := harness.Start(t, harness.Config{Nodes: 1, Unsteady: true}).Nodes()[0]
-	for _, wrong := range []time.Duration{time.Hour, -time.Hour} {
-		wait.For(t, harness.Slow, "the clock to be set", func() bool {
-			reply, err := harness.Do(t.Context(), "GET", "http://"+n.Admin+"/metrics", nil, nil)
-			at, parsed := http.ParseTime(reply.Header.Get("Date"))
-			return err == nil && parsed == nil && time.Until(at).Round(time.Minute) == wrong
-		})
 	}
 }

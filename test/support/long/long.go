@@ -1,9 +1,5 @@
-// Package long separates the tests of `make test`, which runs in a few minutes, from the tests that only
-// `make test-all` runs.
-//
-// `make test` skips a long test or runs a short form of it. The test itself has to call a function of this
-// package for that: test/scripts/select.sh finds these calls, so that `make test-long` runs these system tests
-// and no others. `go test` without -short runs everything.
+// Package long skips or shortens unit tests and simulations under -short, which `make test` sets. System tests use the
+// build tag long instead.
 package long
 
 import "testing"

@@ -19,7 +19,6 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/tokenring/tokenring/test/support/harness"
-	"github.com/tokenring/tokenring/test/support/long"
 	"github.com/tokenring/tokenring/test/support/wait"
 )
 
@@ -88,7 +87,6 @@ func TestNodesAnswerTheHealthChecks(t *testing.T) {
 // gRPC closes a connection at the third ping that comes too early. The test spends two of those first, so that it
 // has to wait for only one interval.
 func TestNodesAcceptTheKeepalive(t *testing.T) {
-	long.Only(t)
 	interval := partOf[*corev3.KeepaliveSettings](t, exampleIn(t, rateLimitExample)).GetInterval().AsDuration()
 	node := harness.Start(t, harness.Config{Nodes: 1}).Nodes()[0]
 	must := func(err error) {

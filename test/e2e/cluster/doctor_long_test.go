@@ -1,0 +1,176 @@
+//go:build long
+
+package cluster
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tokenring/tokenring/test/internal/fixture"
+	"github.com/tokenring/tokenring/test/support/certs"
+	"github.com/tokenring/tokenring/test/support/harness"
+	"github.com/tokenring/tokenring/test/support/redistest"
+	"github.com/tokenring/tokenring/test/support/repo"
+)
+
+// Each fault is on the last node, and the first is asked.
+func TestDoctorFindsFaultsOfOtherNodes(t *testing.T) {
+	t.Parallel()
+	c := harness.New(t, harness.Config{Nodes: 3, Data: true})
+	asked, sick := c.Nodes()[0], c.Nodes()[2]
+	forNodes, forClients := certs.New(t), certs.New(t)
+	var dir, clientDir string
+	var peerFlags, otherFlags []string
+	for _, n := range c.Nodes() {
+		dir, clientDir = t.TempDir(), t.TempDir()
+		cert, key, _ := forClients.Issue(t, clientDir, n.ID)
+		peerFlags, otherFlags = fixture.Secured(t, dir, forNodes, "a")[1:], []string{"--tls-cert", cert, "--tls-key", key}
+		for flag, text := range map[string]string{
+			"limits":       "limits: [{name: api, rate: 5/s}]\n",
+			"tokens":       "tokens: [{name: dashboard, token: reads-everything-here, may: [read]}]\n",
+			"envoy-config": "domain: shop\ndescriptors: [{key: user, rate_limit: {unit: second, requests_per_unit: 5}}]\n",
+		} {
+			fixture.WriteFile(t, filepath.Join(dir, flag+".yaml"), text)
+			otherFlags = append(otherFlags, "--"+flag, filepath.Join(dir, flag+".yaml"))
+		}
+		n.Start(slices.Concat(peerFlags, otherFlags)...)
+	}
+	awaitDoctor(t, asked, "")
+
+	for path, finding := range map[string]string{
+		filepath.Join(dir, "limits.yaml"):       "files: The changed limits file is invalid, so the previous limits stay in force (on node-3)",
+		filepath.Join(dir, "tokens.yaml"):       "files: The changed tokens file is refused",
+		filepath.Join(dir, "envoy-config.yaml"): "files: The changed Envoy rules are invalid",
+		filepath.Join(dir, "gossip.keys"):       "files: The changed gossip keys are refused",
+		filepath.Join(dir, "ca.crt"):            "files: The changed files of --peer-cert",
+		filepath.Join(clientDir, "tls.key"):     "files: The changed files of --tls-cert",
+	} {
+		good, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		fixture.WriteFile(t, path, "{typo\n")
+		awaitDoctor(t, asked, finding)
+		fixture.WriteFile(t, path, string(good))
+		awaitDoctor(t, asked, "")
+	}
+
+	tokens := filepath.Join(dir, "tokens.yaml")
+	fixture.WriteFile(t, tokens, "tokens: [{name: dashboard, token: reads-everything-here, may: [admin]}]\n")
+	awaitDoctor(t, asked, "files: The tokens of")
+	fixture.WriteFile(t, tokens, "# the same\ntokens: [{name: other, token: reads-everything-here, may: [read]}]\n")
+	awaitDoctor(t, asked, "")
+
+	// Certificates are valid since an hour ago, so ten minutes are less than a quarter of their lifetime.
+	forNodes.Lasts, forClients.Lasts = 10*time.Minute, 10*time.Minute
+	forNodes.Issue(t, dir, sick.ID)
+	forClients.Issue(t, clientDir, sick.ID)
+	awaitDoctor(t, asked, "certificates: A certificate in --peer-cert expires soon on node-3")
+	awaitDoctor(t, asked, "certificates: A certificate in --tls-cert expires soon on node-3")
+	forNodes.Lasts, forClients.Lasts = 0, 0
+	forNodes.Issue(t, dir, sick.ID)
+	forClients.Issue(t, clientDir, sick.ID)
+	awaitDoctor(t, asked, "")
+
+	for range 5 {
+		if sick.Ready() {
+			t.Fatal("a TLS port has responded to plain text")
+		}
+	}
+	awaitDoctor(t, asked, "handshakes: TLS handshakes fail on the http port: the caller sends plain text to a TLS port")
+	awaitDoctor(t, asked, "", "--ignore", "handshakes")
+
+	sick.Leave()
+	awaitDoctor(t, asked, "cluster-size: --join names 3 nodes, but the cluster has only 2")
+	data := sick.Data
+	sick.Data = ""
+	sick.Start(append(peerFlags, "--accept-plain")...)
+	awaitDoctor(t, asked, "data: There is no --data on node-3")
+	awaitDoctor(t, asked, "client-tls: Client ports have TLS on node-1, node-2, but not on node-3")
+	awaitDoctor(t, asked, "peer-security: --accept-plain is set on node-3")
+	sick.Leave()
+	sick.Data = data
+	sick.Start(slices.Concat(peerFlags, otherFlags)...)
+	awaitDoctor(t, asked, "")
+
+	sick.Kill()
+	if status, failed := doctor(t, asked); status != 2 {
+		t.Errorf("just after a crash, the doctor exits with %d and finds %q", status, failed)
+	}
+	if status, _ := doctor(t, sick); status != 1 {
+		t.Errorf("without a node, the doctor exits with %d", status)
+	}
+}
+
+func TestDoctorNoticesAWrongClock(t *testing.T) {
+	t.Parallel()
+	for name, config := range map[string]harness.Config{
+		"one": {Nodes: 1}, "two": {Nodes: 2}, "three": {Nodes: 3},
+		"failover": {Nodes: 3, Flags: []string{"--redis-url", "redis://127.0.0.1:1"}}, // only the other nodes can tell the time
+		"redis":    {Nodes: 1, Flags: []string{"--backend", "redis", "--redis-url", redistest.Start(t).URL()}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			config.Unsteady = true
+			c := harness.New(t, config)
+			asked, wrong := c.Nodes()[0], c.Nodes()[config.Nodes-1]
+			for _, n := range c.Nodes() {
+				n.Clock = time.Second // with 0, an unsteady clock jumps
+			}
+			wrong.Clock = time.Hour
+			for _, n := range c.Nodes() {
+				n.Start()
+			}
+			awaitDoctor(t, asked, "clock: ")
+			wrong.Leave()
+			wrong.Clock = time.Second
+			wrong.Start()
+			awaitDoctor(t, asked, "", "--ignore", "data,redis")
+		})
+	}
+}
+
+func TestResizingGetsPastDoctor(t *testing.T) {
+	t.Parallel()
+	page, err := os.ReadFile(repo.Path("docs/zones.md"))
+	command := regexp.MustCompile("`tokenring doctor (--ignore .*?)`").FindSubmatch(page)
+	if command == nil {
+		t.Fatalf("the page has no command: %v", err)
+	}
+	nodes := harness.New(t, harness.Config{Nodes: 6, Data: true}).Nodes()
+	start := func(i int, minNodes string) {
+		nodes[i].Seeds = []string{nodes[0].Gossip, nodes[1].Gossip, nodes[2].Gossip}
+		nodes[i].Start("--zone", "abcabc"[i:i+1], "--min-nodes", minNodes)
+	}
+	afterStep := func(i int) { awaitDoctor(t, nodes[i], "", strings.Fields(string(command[1]))...) }
+	restart := func(count int, minNodes string) {
+		for i := range count {
+			nodes[i].Leave()
+			start(i, minNodes)
+			afterStep(i)
+		}
+	}
+	for i := range 3 {
+		start(i, "2")
+	}
+	awaitDoctor(t, nodes[0], "")
+	for i := 3; i < 6; i++ {
+		start(i, "4")
+		afterStep(i)
+	}
+	restart(3, "4")
+	awaitDoctor(t, nodes[0], "")
+
+	restart(6, "2")
+	awaitDoctor(t, nodes[0], "min-nodes: ")
+	fixture.WaitForLog(t, nodes[5], "check=min-nodes")
+	for _, n := range nodes[3:] {
+		n.Leave()
+		afterStep(0)
+	}
+	awaitDoctor(t, nodes[0], "")
+}

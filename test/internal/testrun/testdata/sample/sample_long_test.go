@@ -1,0 +1,7 @@
+//go:build long
+
+package sample
+
+import "testing"
+
+func TestTagged(*testing.T) {}
