@@ -1,9 +1,12 @@
 package input
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 func TestNumbers(t *testing.T) {
@@ -50,26 +53,34 @@ func TestDurations(t *testing.T) {
 		}
 	}
 	for _, in := range []string{"", "d", "7", "999999w", "1M", "1H30M", "1h 30", "1 2h", "1,5h", "1.000 days", "1h -30m", "15:00", "1:75:00", "1.5.1:00:00", "P", "PT", "1 moon"} {
-		if got, err := Duration(in); err == nil || !strings.Contains(err.Error(), "expected one such as") {
-			t.Errorf("Duration(%q) is %v, %v, want an error", in, got, err)
-		}
+		_, err := Duration(in)
+		golden.Error(t, in, err)
 	}
 }
 
 // An error names the line of the fault, and says how to mend it.
 func TestUnreadableDocuments(t *testing.T) {
-	for in, want := range map[string]string{
-		"a: 1\n```yaml\nb: [\n":        "line 2: has \"```\"",
-		"a: 1\nb:\u00a02\nc: 3\n d: 4": `line 2: has a no-break or other special space, "\u00a0"`,
-		"a: 1\nb: *c\n":                "line 2: *c is a YAML alias",
-		"a: 1\nb: [::1]:80\n":          "line 2: put [::1]:80 in quotes",
-		"a: 1\n---\nb: 2\n":            "line 2: a second document",
-		"a: \xff\n":                    "line 1: has a character that is not in UTF-8",
+	for in, line := range map[string]int{
+		"a: 1\n```yaml\nb: [\n":        2,
+		"a: 1\nb:\u00a02\nc: 3\n d: 4": 2,
+		"a: 1\nb: *c\n":                2,
+		"a: 1\nb: [::1]:80\n":          2,
+		"a: 1\n---\nb: 2\n":            2,
+		"a: \xff\n":                    1,
 	} {
-		if root, err := Document([]byte(in)); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: %v, %v, want %s", in, root, err, want)
-		}
+		wantLineError(t, in, in, line)
 	}
+}
+
+// wantLineError asserts the line at which a file is rejected, and compares the message with the recorded one.
+func wantLineError(t *testing.T, label, file string, line int) {
+	t.Helper()
+	_, err := Document([]byte(file))
+	wrong, ok := errors.AsType[*LineError](err)
+	if !ok || wrong.Line != line {
+		t.Errorf("%q: %v, want an error on line %d", file, err, line)
+	}
+	golden.Error(t, label, err)
 }
 
 func TestCut(t *testing.T) {

@@ -1,8 +1,6 @@
 package input
 
 import (
-	"errors"
-	"strings"
 	"testing"
 )
 
@@ -15,11 +13,7 @@ func TestCommentsInJSON(t *testing.T) {
 		"{\"a\": [1,\n2, // 3,\n],\n}":                       2,
 		"{\"a\": 1}\n// the end":                             2,
 	} {
-		_, err := Document([]byte(file))
-		wrong, ok := errors.AsType[*LineError](err)
-		if !ok || wrong.Line != line || !strings.Contains(wrong.Message, "a comment, which JSON does not allow") {
-			t.Errorf("%q: %v, expected a comment on line %d", file, err, line)
-		}
+		wantLineError(t, file, file, line)
 	}
 	for _, file := range []string{
 		`{"a": "// text", "b": "\" /* text */"}`, "{a: redis://host, b: /*, c: //x}", "{\"a\": \"//\", # YAML\n\"b\": 1,}", "a: 1 // b",

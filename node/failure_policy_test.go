@@ -4,13 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/ring"
@@ -53,13 +51,7 @@ func TestFailurePolicies(t *testing.T) {
 				if allowed != c.allowed {
 					t.Errorf("%d of 30 allowed, want %d", allowed, c.allowed)
 				}
-				want := fmt.Sprintf("# HELP tokenring_degraded_total "+
-					"Checks decided by a replica or a failure policy because the owner did not respond in time.\n"+
-					"# TYPE tokenring_degraded_total counter\n"+
-					"tokenring_degraded_total{limit=%q,policy=%q} 30\n", c.limit, c.policy)
-				if err := testutil.GatherAndCompare(registry, strings.NewReader(want), "tokenring_degraded_total"); err != nil {
-					t.Error(err)
-				}
+				wantCounters(t, registry, "tokenring_degraded_total", map[string]float64{"limit=" + c.limit + " policy=" + c.policy: 30})
 			})
 		})
 	}

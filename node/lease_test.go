@@ -13,6 +13,7 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/ring"
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 // pair returns a node that shares the partitions with another one, which has a store of its own.
@@ -119,15 +120,12 @@ func TestPlacesOfSeveralLimits(t *testing.T) {
 		for _, c := range []struct {
 			cost int64
 			key  string
-			want string
-		}{{-1, "a", "expected cost 1 to acquire a slot"}, {1, strings.Repeat("k", 5000), "the keys are too long for one lease"}} {
+		}{{-1, "a"}, {1, strings.Repeat("k", 5000)}} {
 			wrong := slices.Clone(joint)
 			for i := range wrong {
 				wrong[i].Cost, wrong[i].Key = c.cost, c.key
 			}
-			if a := n.all(ctx, wrong)[0]; a.Err == nil || !strings.Contains(a.Err.Error(), c.want) {
-				t.Errorf("cost %d for a key of %d bytes: %+v, want an error: %s", c.cost, len(c.key), a, c.want)
-			}
+			golden.Error(t, fmt.Sprintf("cost %d, key length %d", c.cost, len(c.key)), n.all(ctx, wrong)[0].Err)
 		}
 	})
 }

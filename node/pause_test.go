@@ -9,6 +9,7 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/protocol"
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 func pauseOf(d time.Duration, names ...string) []Check {
@@ -66,24 +67,26 @@ func TestPauseOfSeveralLimits(t *testing.T) {
 }
 
 func TestPausesThatAreRefused(t *testing.T) {
-	refused := func(n *Node, reason string, checks ...Check) {
+	refused := func(n *Node, label string, checks ...Check) {
 		t.Helper()
-		if a := n.all(context.Background(), checks)[0]; a.Err == nil || !strings.Contains(a.Err.Error(), reason) || a.Paused {
-			t.Errorf("%+v: %+v, want %q", checks, a, reason)
+		a := n.all(context.Background(), checks)[0]
+		golden.Error(t, label, a.Err)
+		if a.Paused {
+			t.Errorf("%s: %+v, want no pause", label, a)
 		}
 	}
 	withColocation(t, func(c *trio) {
 		n := c.nodes["self"]
-		refused(n, "cannot be paused", pauseOf(time.Second, "rate")...)
-		refused(n, "cannot be paused", pauseOf(time.Second, "rate", "slots")...)
-		refused(n, "not defined", pauseOf(time.Second, "tokens", "typo")...)
-		refused(n, "takes nothing", Check{Limit: "tokens", Key: "k", Cost: 1, Pause: time.Second})
+		refused(n, "no max_pause", pauseOf(time.Second, "rate")...)
+		refused(n, "no max_pause on either limit", pauseOf(time.Second, "rate", "slots")...)
+		refused(n, "unknown limit", pauseOf(time.Second, "tokens", "typo")...)
+		refused(n, "with a cost", Check{Limit: "tokens", Key: "k", Cost: 1, Pause: time.Second})
 		n.SetProtocol(protocol.Pauses - 1)
-		refused(n, "too old", pauseOf(time.Second, "tokens")...)
-		refused(n, "too old", pauseOf(time.Second, "tokens", "apart")...)
+		refused(n, "older nodes", pauseOf(time.Second, "tokens")...)
+		refused(n, "older nodes, two limits", pauseOf(time.Second, "tokens", "apart")...)
 		c.wantPaused(0, "tokens", "apart", "rate")
 	})
-	refused(withSharedStore(t), "Redis mode", pauseOf(time.Second, "tokens")...)
+	refused(withSharedStore(t), "shared store", pauseOf(time.Second, "tokens")...)
 }
 
 func TestKeysWithoutABucketReportNoPause(t *testing.T) {

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/limits"
@@ -142,15 +141,7 @@ func TestEachLimitHasItsCostAndResult(t *testing.T) {
 		}
 		check("vip", 7, "true, 1 left, 0 used", "true, 0 left, 500 used vip", "true, 1 left, 2 used", "false, 0 left, 0 used")
 
-		const want = `# HELP tokenring_unknown_plan_total Checks whose caller or override named a plan that the limit does not have. The limit's own parameters applied.
-# TYPE tokenring_unknown_plan_total counter
-tokenring_unknown_plan_total{limit="monthly"} 0
-tokenring_unknown_plan_total{limit="rate"} 0
-tokenring_unknown_plan_total{limit="slots"} 1
-`
-		if err := testutil.GatherAndCompare(registry, strings.NewReader(want), "tokenring_unknown_plan_total"); err != nil {
-			t.Error(err)
-		}
+		wantCounters(t, registry, "tokenring_unknown_plan_total", map[string]float64{"limit=monthly": 0, "limit=rate": 0, "limit=slots": 1})
 		families, err := registry.Gather()
 		if err != nil {
 			t.Fatal(err)

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/limits"
@@ -54,18 +53,10 @@ limits:
 		if !a.Allowed || !a.Degraded || !a.ShadowDenied {
 			t.Errorf("denied by the failure policy: %+v, want it to be allowed", a)
 		}
-		want := `
-# HELP tokenring_shadow_denied_total Checks that were allowed, and that a limit in shadow mode would have denied.
-# TYPE tokenring_shadow_denied_total counter
-tokenring_shadow_denied_total{limit="default"} 0
-tokenring_shadow_denied_total{limit="inline"} 0
-tokenring_shadow_denied_total{limit="new"} 3
-tokenring_shadow_denied_total{limit="off"} 1
-tokenring_shadow_denied_total{limit="unknown"} 0
-`
-		if err := testutil.GatherAndCompare(r, strings.NewReader(want), "tokenring_shadow_denied_total"); err != nil {
-			t.Error(err) // also if a limit that was replaced still has a counter
-		}
+		// A limit that was replaced must have no counter left.
+		wantCounters(t, r, "tokenring_shadow_denied_total", map[string]float64{
+			"limit=default": 0, "limit=inline": 0, "limit=new": 3, "limit=off": 1, "limit=unknown": 0,
+		})
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/test/support/certs"
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/test/support/redistest"
 	"github.com/tokenring/tokenring/test/support/wait"
 )
@@ -234,11 +236,11 @@ func TestAttemptWithoutAnswer(t *testing.T) {
 func TestRefusedConnection(t *testing.T) {
 	rs := redistest.Start(t, "--requirepass", "s3cret", "--databases", "2")
 	addr := redistest.StartProxy(t, rs, distantDelay, nil).Addr()
-	for name, c := range map[string]struct{ url, reply, advice string }{
-		"wrong password": {"redis://:wr0ng@" + addr, "WRONGPASS", "Check the user and the password"},
-		"no password":    {"redis://" + addr, "NOAUTH", "Check the user and the password"},
-		"cluster":        {"redis+cluster://:wr0ng@" + addr, "WRONGPASS", "Check the user and the password"},
-		"wrong database": {"redis://:s3cret@" + addr + "/2", "DB index is out of range", addr},
+	for name, c := range map[string]struct{ url, reply string }{
+		"wrong password": {"redis://:wr0ng@" + addr, "WRONGPASS"},
+		"no password":    {"redis://" + addr, "NOAUTH"},
+		"cluster":        {"redis+cluster://:wr0ng@" + addr, "WRONGPASS"},
+		"wrong database": {"redis://:s3cret@" + addr + "/2", "DB index is out of range"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -251,10 +253,17 @@ func TestRefusedConnection(t *testing.T) {
 			if err := s.Close(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			if got := log.String(); !strings.Contains(got, c.reply) || !strings.Contains(got, c.advice) ||
-				strings.Contains(got, "wr0ng") || strings.Contains(got, "s3cret") {
-				t.Errorf("the log has %q, want %q and %q, and no password", got, c.reply, c.advice)
+			got := log.String()
+			hasPassword := strings.Contains(got, "wr0ng") || strings.Contains(got, "s3cret")
+			if !strings.Contains(got, c.reply) || !strings.Contains(got, addr) || hasPassword {
+				t.Errorf("the log has %q, want %q and %s, and no password", got, c.reply, addr)
 			}
+			// The text of the reply depends on the version of Redis, so only the message is compared.
+			record := regexp.MustCompile(`msg="([^"]*)".*` + c.reply).FindStringSubmatch(got)
+			if record == nil {
+				t.Fatalf("no record has the reply: %q", got)
+			}
+			golden.Text(t, "", record[1], addr, "ADDRESS")
 		})
 	}
 }

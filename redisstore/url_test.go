@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 func TestParseURL(t *testing.T) {
@@ -63,51 +65,52 @@ func TestParseClusterURL(t *testing.T) {
 }
 
 func TestWrongURL(t *testing.T) {
-	tests := []struct{ url, want string }{
-		{"", "is empty"},
-		{"localhost:6379", "has no scheme"},
-		{"redis:localhost", "has no scheme"},
-		{"http://host", `scheme "http" is not supported`},
-		{"redis://", "has no host"},
-		{"redis://:6379", "has no host"},
-		{"redis://host:0", "port"},
-		{"redis://host:65536", "port"},
-		{"redis://host:", "port"},
-		{"redis://host/x", "database must be a number"},
-		{"redis://host/-1", "database must be a number"},
-		{"redis://host/1/2", "database must be a number"},
-		{"redis://host?pool_size=3", "parameters are not supported"},
-		{"redis://host#x", "is not a URL"},
-		{"redis://u:s3cret#@host", "is not a URL"},
-		{"redis://u:s3cret/@host", "is not a URL"},
-		{"redis://u:s3%zzcret@host", "is not a URL"},
-		{"redis://u:s3cret @host", "is not a URL"},
-		{"redis://host:s3cret", "is not a URL"},
-		{"redis://u:s3,cret@host", "is not a URL"},
-		{"redis://a,redis://u:s3%zzcret@b", "address 2: it is not a URL"},
-		{"redis://a,", "address 2: it is empty"},
-		{"redis://a:6379,b:6379", "address 2: it has no scheme"},
-		{"redis://a,redis://a:6379", "a:6379 is named twice"},
-		{"redis://a,redis+cluster://b", "cannot be one of several"},
-		{"unix://", "absolute path"},
-		{"unix://run/redis.sock", "absolute path"},
-		{"unix:///r.sock?database=1", "no parameter but db"},
-		{"redis+cluster://", "has no host"},
-		{"redis+cluster://a,", "address 2: it has no host"},
-		{"redis+cluster://a/1", "no databases"},
-		{"redis+cluster://a,u:s3cret@b", "belong to the first address"},
-		{"redis+cluster://u:s3%zzcret@b", "address 1: it is not a URL"},
-		{"redis+cluster://a,redis+cluster://b", "port"},
+	urls := []string{
+		"",
+		"localhost:6379",
+		"redis:localhost",
+		"http://host",
+		"redis://",
+		"redis://:6379",
+		"redis://host:0",
+		"redis://host:65536",
+		"redis://host:",
+		"redis://host/x",
+		"redis://host/-1",
+		"redis://host/1/2",
+		"redis://host?pool_size=3",
+		"redis://host#x",
+		"redis://u:s3cret#@host",
+		"redis://u:s3cret/@host",
+		"redis://u:s3%zzcret@host",
+		"redis://u:s3cret @host",
+		"redis://host:s3cret",
+		"redis://u:s3,cret@host",
+		"redis://a,redis://u:s3%zzcret@b",
+		"redis://a,",
+		"redis://a:6379,b:6379",
+		"redis://a,redis://a:6379",
+		"redis://a,redis+cluster://b",
+		"unix://",
+		"unix://run/redis.sock",
+		"unix:///r.sock?database=1",
+		"redis+cluster://",
+		"redis+cluster://a,",
+		"redis+cluster://a/1",
+		"redis+cluster://a,u:s3cret@b",
+		"redis+cluster://u:s3%zzcret@b",
+		"redis+cluster://a,redis+cluster://b",
 	}
-	for _, tt := range tests {
-		t.Run(tt.url, func(t *testing.T) {
-			_, err := New(Config{URL: tt.url})
+	for _, url := range urls {
+		t.Run(url, func(t *testing.T) {
+			_, err := New(Config{URL: url})
 			if err == nil {
 				t.Fatal("got no error")
 			}
-			if !strings.Contains(err.Error(), tt.want) || !strings.Contains(err.Error(), "allowed are redis://") {
-				t.Errorf("got %q, want it to contain %q and what is allowed", err, tt.want)
+			if !strings.Contains(err.Error(), allowed) {
+				t.Errorf("%q does not say what is allowed", err)
 			}
+			golden.Error(t, "", err, allowed, "ALLOWED")
 			if strings.Contains(err.Error(), "s3") || strings.Contains(err.Error(), "cret") {
 				t.Errorf("%q holds the password", err)
 			}

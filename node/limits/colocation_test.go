@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 // fileOfLimits returns a limits file that has one limit on each line from line 2 on.
@@ -32,30 +34,35 @@ func logged(t *testing.T, c RegistryConfig, file string) (*testNode, *strings.Bu
 }
 
 func TestColocationInAFile(t *testing.T) {
-	for file, want := range map[string]string{
-		fileOfLimits(plainA, bWithA):                                                  "",
-		fileOfLimits(bWithA, plainA, "c, concurrent: 2, colocate_with: a"):            "",
-		fileOfLimits("a, rate: 1/s, colocate_with: default"):                          "",
-		fileOfLimits("a, quota: 5/month, keep_usage: 7d", bWithA):                     "",
-		fileOfLimits(plainA+", secret: true", bWithA+", secret: true"):                "",
-		fileOfLimits("a, burst: 0", "b, unlimited: true, colocate_with: a"):           "",
-		fileOfLimits(plainC, plainA+", colocate_with: a"):                             `:3: limits[1].colocate_with: "a" is the limit itself`,
-		fileOfLimits(bWithA, plainC):                                                  `:2: limits[0].colocate_with: "a" is not defined`,
-		fileOfLimits(plainA, bWithA, plainC+", colocate_with: b"):                     `:4: limits[2].colocate_with: "b" is itself colocated with "a"`,
-		fileOfLimits(plainC+", colocate_with: b", bWithA, plainA):                     `:2: limits[0].colocate_with: "b" is itself colocated with "a"`,
-		fileOfLimits(plainA+", colocate_with: b", bWithA):                             `"a" and "b" name each other`,
-		fileOfLimits(plainA, billedB+", colocate_with: a"):                            `must not move: expected colocate_with: b on "a" instead`,
-		fileOfLimits("a, quota: 5/day, keep_usage: 1d", billedB+", colocate_with: a"): "two limits with keep_usage cannot be colocated",
-		fileOfLimits(plainA+", secret: true", bWithA):                                 `:3: limits[1].colocate_with: only one of "b" and "a" is secret`,
-		fileOfLimits(plainA, bWithA+", secret: true"):                                 "expected the same secret on both",
-		fileOfLimits(plainA + `, colocate_with: "x y"`):                               `"x y" is not a name`,
-		fileOfLimits("a, concurrent: 2, max_pause: 1m"):                               "max_pause: only applies to tokens that a key can use up",
-		fileOfLimits(plainA + ", max_pause: 25h"):                                     "from 1ms to 24h",
+	for _, file := range []string{
+		fileOfLimits(plainA, bWithA),
+		fileOfLimits(bWithA, plainA, "c, concurrent: 2, colocate_with: a"),
+		fileOfLimits("a, rate: 1/s, colocate_with: default"),
+		fileOfLimits("a, quota: 5/month, keep_usage: 7d", bWithA),
+		fileOfLimits(plainA+", secret: true", bWithA+", secret: true"),
+		fileOfLimits("a, burst: 0", "b, unlimited: true, colocate_with: a"),
+	} {
+		parse(t, file)
+	}
+	for file, place := range map[string]string{
+		fileOfLimits(plainC, plainA+", colocate_with: a"):                             "3 limits[1].colocate_with",
+		fileOfLimits(bWithA, plainC):                                                  "2 limits[0].colocate_with",
+		fileOfLimits(plainA, bWithA, plainC+", colocate_with: b"):                     "4 limits[2].colocate_with",
+		fileOfLimits(plainC+", colocate_with: b", bWithA, plainA):                     "2 limits[0].colocate_with",
+		fileOfLimits(plainA+", colocate_with: b", bWithA):                             "2 limits[0].colocate_with, 3 limits[1].colocate_with",
+		fileOfLimits(plainA, billedB+", colocate_with: a"):                            "3 limits[1].colocate_with",
+		fileOfLimits("a, quota: 5/day, keep_usage: 1d", billedB+", colocate_with: a"): "3 limits[1].colocate_with",
+		fileOfLimits(plainA+", secret: true", bWithA):                                 "3 limits[1].colocate_with",
+		fileOfLimits(plainA, bWithA+", secret: true"):                                 "3 limits[1].colocate_with",
+		fileOfLimits(plainA + `, colocate_with: "x y"`):                               "2 limits[0].colocate_with",
+		fileOfLimits("a, concurrent: 2, max_pause: 1m"):                               "2 limits[0].max_pause",
+		fileOfLimits(plainA + ", max_pause: 25h"):                                     "2 limits[0].max_pause",
 	} {
 		_, err := Parse([]byte(file), Allow)
-		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
-			t.Errorf("%s%v, want %q", file, err, want)
+		if got := placesOf(err); got != place {
+			t.Errorf("%sthe faults are at %q, want %q", file, got, place)
 		}
+		golden.Error(t, file, err)
 	}
 }
 
@@ -73,47 +80,48 @@ func TestColocationInEdits(t *testing.T) {
 	remove := func(name string) func(*Registry) error {
 		return func(r *Registry) error { return r.Delete("", ID{Limit: name}) }
 	}
-	const cannotDelete, leavesBilled = `limit "a" cannot be deleted, since limit "b" is colocated`, "would leave its billed usage behind"
 	for i, c := range []struct {
-		b    string // set by a command, beside a and c from the file
-		edit func(*Registry) error
-		want string
+		b     string // set by a command, beside a and c from the file
+		edit  func(*Registry) error
+		fault string // labels the recorded error; "" if the edit is valid
 	}{
 		{bWithA, put(plainC + ", colocate_with: a"), ""},
-		{bWithA, put(plainC + ", colocate_with: c"), "is the limit itself"},
-		{bWithA, put("new, rate: 1/s, colocate_with: x"), `limit "new": colocate_with: "x" is not defined`},
-		{bWithA, put(plainC + ", colocate_with: b"), "chains are not followed"},
-		{bWithA, put(plainA + ", colocate_with: c"), `limit "b" is colocated with "a", which this edit would make invalid: "a" is itself`},
-		{bWithA, reload(plainA+", colocate_with: c", plainC), "chains are not followed"},
+		{bWithA, put(plainC + ", colocate_with: c"), "itself"},
+		{bWithA, put("new, rate: 1/s, colocate_with: x"), "unknown target"},
+		{bWithA, put(plainC + ", colocate_with: b"), "chain from the edited limit"},
+		{bWithA, put(plainA + ", colocate_with: c"), "chain through the edited limit"},
+		{bWithA, reload(plainA+", colocate_with: c", plainC), "chain by a reload"},
 		{bWithA, apply(false, plainA+", colocate_with: c", "b, rate: 1/s, colocate_with: c", plainC), ""},
 
-		{bWithA, remove("a"), cannotDelete},
-		{bWithA, reload(plainC), cannotDelete},
+		{bWithA, remove("a"), "target deleted"},
+		{bWithA, reload(plainC), "target deleted by a reload"},
 		{bWithA, remove("b"), ""},
 		{bWithA, apply(true, plainC), ""},
 		{"b, rate: 1/s, colocate_with: default", remove("default"), ""},
 
-		{bWithA, put(plainA + ", secret: true"), "same secret on both"},
-		{bWithA, put(bWithA + ", secret: true"), "same secret on both"},
-		{bWithA, reload(plainA+", secret: true", plainC), "same secret on both"},
+		{bWithA, put(plainA + ", secret: true"), "secret target"},
+		{bWithA, put(bWithA + ", secret: true"), "secret follower"},
+		{bWithA, reload(plainA+", secret: true", plainC), "secret target by a reload"},
 		{bWithA, apply(false, plainA+", secret: true", bWithA+", secret: true"), ""},
 
-		{billedB, put(billedB + ", colocate_with: a"), `expected colocate_with: b on "a" instead`},
-		{billedB, put(quotaWith), leavesBilled},
-		{billedB, apply(false, plainA, quotaWith), leavesBilled},
-		{billedB, reload(plainA, quotaWith, plainC), leavesBilled},
+		{billedB, put(billedB + ", colocate_with: a"), "billed follower"},
+		{billedB, put(quotaWith), "end of billing and move"},
+		{billedB, apply(false, plainA, quotaWith), "end of billing and move by apply"},
+		{billedB, reload(plainA, quotaWith, plainC), "end of billing and move by a reload"},
 		{billedB, put(plainA + ", colocate_with: b"), ""},
-		{quotaWith, put(quotaWith + ", keep_usage: 7d"), "billed usage must not move"},
-		{quotaWith, put(billedB), "expected keep_usage in a later edit"},
+		{quotaWith, put(quotaWith + ", keep_usage: 7d"), "billing for a follower"},
+		{quotaWith, put(billedB), "start of billing and move"},
 	} {
 		n := newNode(t, "n", fileOfLimits(plainA, plainC))
 		must(t, put(c.b)(n.Registry))
 		before := n.Set()
 		err := c.edit(n.Registry)
-		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
-			t.Errorf("case %d: %v, want %q", i, err, c.want)
+		if c.fault != "" {
+			golden.Error(t, c.fault, err)
+		} else if err != nil {
+			t.Errorf("case %d: %v", i, err)
 		}
-		if changed := n.Set() != before; changed != (c.want == "") {
+		if changed := n.Set() != before; changed != (c.fault == "") {
 			t.Errorf("case %d: the limits have changed: %t", i, changed)
 		}
 	}
@@ -147,24 +155,23 @@ func TestConcurrentEditsOfColocation(t *testing.T) {
 }
 
 func TestWarningsOfColocation(t *testing.T) {
-	const moves = "buckets move, so each key starts again with a full bucket"
 	for _, c := range []struct {
 		before, after string
 		inRedis       bool
-		want          string
+		warnings      int
 	}{
-		{"b, rate: 1/s", bWithA, false, moves},
-		{bWithA, "b, rate: 1/s", false, moves},
-		{bWithA, "b, rate: 1/s, colocate_with: c", false, moves},
-		{"b, concurrent: 2", "b, concurrent: 2, colocate_with: a", false, "the leases that it holds end"},
-		{"b, quota: 5/month", quotaWith, false, "usage reports leave out"},
-		{bWithA, "b, rate: 2/s, colocate_with: a, max_pause: 1m", false, ""},
-		{"other, rate: 1/s", bWithA, false, ""},
-		{bWithA, bWithA + ", max_wait: 1s", false, `cannot wait, since "a" has no max_wait`},
-		{bWithA, plainA + ", max_wait: 1s", false, `cannot wait, since "b" has no max_wait`},
-		{quotaWith, plainA + ", max_wait: 1s", false, ""},
-		{"other, rate: 1/s", bWithA, true, "has no effect in Redis mode"},
-		{"b, rate: 1/s", "b, rate: 1/s, max_pause: 1m", true, "cannot be used in Redis mode"},
+		{"b, rate: 1/s", bWithA, false, 1},
+		{bWithA, "b, rate: 1/s", false, 1},
+		{bWithA, "b, rate: 1/s, colocate_with: c", false, 1},
+		{"b, concurrent: 2", "b, concurrent: 2, colocate_with: a", false, 1},
+		{"b, quota: 5/month", quotaWith, false, 1},
+		{bWithA, "b, rate: 2/s, colocate_with: a, max_pause: 1m", false, 0},
+		{"other, rate: 1/s", bWithA, false, 0},
+		{bWithA, bWithA + ", max_wait: 1s", false, 1},
+		{bWithA, plainA + ", max_wait: 1s", false, 1},
+		{quotaWith, plainA + ", max_wait: 1s", false, 0},
+		{"other, rate: 1/s", bWithA, true, 1},
+		{"b, rate: 1/s", "b, rate: 1/s, max_pause: 1m", true, 1},
 	} {
 		n, log := logged(t, RegistryConfig{Node: "n", InRedis: c.inRedis}, fileOfLimits(plainA, plainC, c.before))
 		var changes []Change
@@ -172,24 +179,28 @@ func TestWarningsOfColocation(t *testing.T) {
 		must(t, n.Observed(func(all []Change) { changes = all }).PutLimit("", name, []byte("{"+fields+"}")))
 		warnings := n.Set().WarningsOf(changes[0], "")
 		inLog := strings.ReplaceAll(log.String(), `\"`, `"`)
-		isRight := strings.Contains(fmt.Sprint(warnings), c.want) && strings.Contains(inLog, c.want)
-		if count := min(len(c.want), 1); !isRight || len(warnings) != count || strings.Count(inLog, "\n") != count {
-			t.Errorf("%s to %s: warnings %v and log %q, want %q", c.before, c.after, warnings, inLog, c.want)
+		if len(warnings) != c.warnings || strings.Count(inLog, "\n") != c.warnings {
+			t.Errorf("%s to %s: warnings %v and log %q, want %d", c.before, c.after, warnings, inLog, c.warnings)
+		}
+		for _, w := range warnings {
+			golden.Text(t, c.before+" to "+c.after, w.Message)
+			if !strings.Contains(inLog, w.Message) {
+				t.Errorf("the log %q lacks %q", inLog, w.Message)
+			}
 		}
 	}
 
 	file := fileOfLimits(plainA+", max_wait: 1s, max_pause: 1m", bWithA)
-	if w := parse(t, file).Warnings(); len(w) != 1 || w[0].Line != 3 || !strings.Contains(w[0].Message, "cannot wait") {
-		t.Errorf("the file has the warnings %v", w)
+	w := parse(t, file).Warnings()
+	if len(w) != 1 || w[0].Line != 3 {
+		t.Fatalf("the file has the warnings %v", w)
 	}
+	golden.Text(t, "file", w[0].Message)
 	n, log := logged(t, RegistryConfig{Node: "n", InRedis: true}, file)
-	if strings.Count(log.String(), "in Redis mode") != 2 {
-		t.Errorf("a start in Redis mode logs %q", log)
-	}
+	wantLog(t, "start in Redis mode", log, 2)
+	log.Reset()
 	must(t, n.TryReload(parse(t, fileOfLimits(plainA, "b, rate: 1/s"))))
-	if !strings.Contains(log.String(), moves) {
-		t.Errorf("a reload logs %q", log)
-	}
+	wantLog(t, "reload", log, 1)
 }
 
 // Both fields survive a restart, also while their limit is blocked. A file that changes during the stop may move a rate,
@@ -199,7 +210,7 @@ func TestColocationAfterAStop(t *testing.T) {
 	r := start(t, "n", fileOfLimits(plainA, billedB, plainC), j)
 	must(t, r.PutLimit("", "d", []byte("{quota: 5/day, colocate_with: a, max_pause: 1m}")))
 	must(t, r.PutLimit("", "d", []byte("{burst: 0, colocate_with: a, max_pause: 1m}")))
-	for run := range 2 {
+	for run, records := range []int{2, 0} {
 		n, log := logged(t, RegistryConfig{Node: "n"}, fileOfLimits(plainA, quotaWith, plainC+", colocate_with: a"))
 		must(t, n.Restore(j, func(err error) { t.Error(err) }))
 		set := n.Set()
@@ -209,8 +220,6 @@ func TestColocationAfterAStop(t *testing.T) {
 		if set.ColocateWith("b") != "" || !set.definition("b").keepsUsage() || set.ColocateWith("c") != "a" {
 			t.Errorf("b is %s, and c is %s", set.Find(ID{Limit: "b"}).Describe(), set.Find(ID{Limit: "c"}).Describe())
 		}
-		if got, want := log.String(), 1-run; strings.Count(got, "in the limits file would leave its billed usage behind") != want || strings.Count(got, "buckets move") != want {
-			t.Errorf("the log of run %d is %q", run, got)
-		}
+		wantLog(t, fmt.Sprint("run ", run), log, records)
 	}
 }

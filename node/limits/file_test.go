@@ -11,6 +11,7 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/test/support/alloc"
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 // documented is the limits file in the documentation.
@@ -125,108 +126,75 @@ func TestParseGivesTheDefaultAway(t *testing.T) {
 }
 
 func TestParseErrors(t *testing.T) {
-	limit := "expected name, rate, burst, quota, timezone, concurrent, hold, window, unlimited, on_failure, identify, secret, shadow, max_wait, lockout, max_pause, colocate_with, plans, plan_from, anchor_day, keep_usage, notify_at, overrides"
-	override := "expected key, rate, burst, quota, concurrent, window, unlimited, plan, anchor_day, expires, then"
-	for _, c := range []struct {
-		name, file string
-		want       []string
-	}{
-		{"empty", "", []string{`1: the file is empty: expected limits and a list`}},
-		{"comments only", "# nothing\n", []string{`1: the file is empty: expected limits and a list`}},
-		{"nothing behind a separator", "---\n", []string{`1: the file is empty: expected limits and a list`}},
-		{"text, which is not quoted", "a-secret", []string{`1: is not a mapping: expected limits`}},
-		{"list", "- name: a", []string{`1: is not a mapping: expected limits`}},
-		{"no list", "{}", []string{`1: limits: is missing: expected a list, [] for none`}},
-		{"null list", "limits:", []string{`1: limits: null is not a list: expected - before each entry, or [] for none`}},
-		{"mapping for a list", "limits:\n  api: {rate: 1/s}", []string{`2: limits: is not a list: expected - before each entry, or [] for none`}},
-		{"two documents", "limits: []\n---\nlimits: []", []string{`2: a second document: expected only one`}},
-		{"syntax", "limits:\n  - name: a\n   rate: 1/s", []string{`3: is indented by 3: expected 4, as the field on line 2`}},
-		{"tab", "limits:\n\t- name: a", []string{`2: begins with a tab: expected spaces`}},
-		{"unknown anchor", "limits: *a", []string{`1: *a is a YAML alias, but the file has no anchor &a: put it in quotes if it is text`}},
-		{"bad bytes", "limits: \xff", []string{`1: has a character that is not in UTF-8: save the file as UTF-8`}},
-		{"syntax of a second document", "limits: []\n---\n]", []string{`3: from this line on: did not find expected node content`}},
+	for _, c := range []struct{ name, file, places string }{
+		{"empty", "", "1"},
+		{"comments only", "# nothing\n", "1"},
+		{"nothing behind a separator", "---\n", "1"},
+		{"text, which is not quoted", "a-secret", "1"},
+		{"list", "- name: a", "1"},
+		{"no list", "{}", "1 limits"},
+		{"null list", "limits:", "1 limits"},
+		{"mapping for a list", "limits:\n  api: {rate: 1/s}", "2 limits"},
+		{"two documents", "limits: []\n---\nlimits: []", "2"},
+		{"syntax", "limits:\n  - name: a\n   rate: 1/s", "3"},
+		{"tab", "limits:\n\t- name: a", "2"},
+		{"unknown anchor", "limits: *a", "1"},
+		{"bad bytes", "limits: \xff", "1"},
+		{"syntax of a second document", "limits: []\n---\n]", "3"},
 
-		{"unknown top field", "limit: []\nlimits: []", []string{`1: "limit" is not a field: expected limits`}},
-		{"unknown field", "limits:\n- name: a\n  rate: 1/s\n  brust: 2", []string{`4: limits[0]: "brust" is not a field: ` + limit}},
-		{"unknown field of an override", "limits:\n- name: a\n  rate: 1/s\n  overrides:\n  - key: k\n    on_failure: deny\n    burst: 1",
-			[]string{`6: limits[0].overrides[0]: "on_failure" is not a field: ` + override}},
-		{"field in another case", "limits: [{Name: a, name: a, burst: 0}]", []string{`1: limits[0]: "Name" is not a field: ` + limit}},
-		{"mapping as a field", "limits: [{name: a, burst: 0, {x: y}: z}]", []string{`1: limits[0]: is not a field: ` + limit}},
-		{"field given twice", "limits:\n- name: a\n  burst: 0\n  burst: 1", []string{`4: limits[0]: "burst" is given twice`}},
-		{"bad merge", "limits: [{name: a, burst: 0, <<: x}]", []string{`1: limits[0]: << is not a mapping: expected one, or a list of them`}},
-		{"entry is text", "limits:\n- api", []string{`2: limits[0]: "api" is not a mapping: ` + limit}},
+		{"unknown top field", "limit: []\nlimits: []", "1"},
+		{"unknown field", "limits:\n- name: a\n  rate: 1/s\n  brust: 2", "4 limits[0]"},
+		{"unknown field of an override", "limits:\n- name: a\n  rate: 1/s\n  overrides:\n  - key: k\n    on_failure: deny\n    burst: 1", "6 limits[0].overrides[0]"},
+		{"field in another case", "limits: [{Name: a, name: a, burst: 0}]", "1 limits[0]"},
+		{"mapping as a field", "limits: [{name: a, burst: 0, {x: y}: z}]", "1 limits[0]"},
+		{"field given twice", "limits:\n- name: a\n  burst: 0\n  burst: 1", "4 limits[0]"},
+		{"bad merge", "limits: [{name: a, burst: 0, <<: x}]", "1 limits[0]"},
+		{"entry is text", "limits:\n- api", "2 limits[0]"},
 
-		{"no name", "limits:\n- rate: 1/s", []string{`2: limits[0].name: is missing: ` + nameAllowed}},
-		{"null name", "limits: [{name: , rate: 1/s}]", []string{`1: limits[0].name: null is not a string`}},
-		{"tag on a name", "limits: [{name: !env NAME, rate: 1/s}]", []string{`1: limits[0].name: "NAME" is not a string: put it in quotes`}},
-		{"list as a name", "limits: [{name: [a], rate: 1/s}]", []string{`1: limits[0].name: is not a string`}},
-		{"bad name", "limits: [{name: a b, rate: 1/s}]", []string{`1: limits[0].name: "a b" is not a name: ` + nameAllowed}},
-		{"empty name", "limits: [{name: '', rate: 1/s}]", []string{`1: limits[0].name: "" is not a name: ` + nameAllowed}},
-		{"reserved names", "limits:\n- {name: inline, rate: 1/s}\n- {name: unknown, rate: 1/s}",
-			[]string{`2: limits[0].name: "inline" is reserved: expected another name`, `3: limits[1].name: "unknown" is reserved: expected another name`}},
-		{"name given twice", "limits:\n- {name: a, rate: 1/s}\n- {name: a, rate: 1/s}",
-			[]string{`3: limits[1].name: "a" is given twice, first on line 2`}},
+		{"no name", "limits:\n- rate: 1/s", "2 limits[0].name"},
+		{"null name", "limits: [{name: , rate: 1/s}]", "1 limits[0].name"},
+		{"tag on a name", "limits: [{name: !env NAME, rate: 1/s}]", "1 limits[0].name"},
+		{"list as a name", "limits: [{name: [a], rate: 1/s}]", "1 limits[0].name"},
+		{"bad name", "limits: [{name: a b, rate: 1/s}]", "1 limits[0].name"},
+		{"empty name", "limits: [{name: '', rate: 1/s}]", "1 limits[0].name"},
+		{"reserved names", "limits:\n- {name: inline, rate: 1/s}\n- {name: unknown, rate: 1/s}", "2 limits[0].name, 3 limits[1].name"},
+		{"name given twice", "limits:\n- {name: a, rate: 1/s}\n- {name: a, rate: 1/s}", "3 limits[1].name"},
 
-		{"no rate", "limits:\n- name: a", []string{`2: limits[0].rate: is missing: ` + ratesAllowed}},
-		{"burst without a rate", "limits:\n- name: a\n  burst: 5", []string{`2: limits[0].rate: is missing: ` + ratesAllowed}},
-		{"rate 0 without a burst", "limits:\n- name: a\n  rate: 0", []string{`2: limits[0].burst: is needed with a rate of 0`}},
-		{"number as a rate", "limits:\n- name: a\n  rate: 100", []string{`3: limits[0].rate: "100" is not a rate: the period is missing: expected a slash and a unit, such as 100/minute`}},
-		{"null rate", "limits:\n- name: a\n  rate:", []string{`3: limits[0].rate: "" is not a rate: ` + ratesAllowed}},
-		{"list as a rate", "limits:\n- name: a\n  rate: [1/s]", []string{`3: limits[0].rate: is not a rate: ` + ratesAllowed}},
-		{"negative burst", "limits: [{name: a, rate: 1/s, burst: -1}]", []string{`1: limits[0].burst: "-1" is not a burst: ` + burstAllowed}},
-		{"hexadecimal burst", "limits: [{name: a, rate: 1/s, burst: 0x10}]", []string{`1: limits[0].burst: "0x10" is not a burst: ` + burstAllowed}},
-		{"burst with a fraction", "limits: [{name: a, rate: 1/s, burst: 1.5}]", []string{`1: limits[0].burst: "1.5" is not a burst: ` + burstAllowed}},
-		{"text as a burst", "limits: [{name: a, rate: 1/s, burst: 'five'}]", []string{`1: limits[0].burst: "five" is not a burst: ` + burstAllowed}},
-		{"null burst", "limits: [{name: a, rate: 1/s, burst: }]", []string{`1: limits[0].burst: null is not a burst: ` + burstAllowed}},
-		{"burst beyond integers", "limits: [{name: a, rate: 1/s, burst: 9223372036854775808}]",
-			[]string{`1: limits[0].burst: "9223372036854775808" is not a burst: ` + burstAllowed}},
-		{"burst too large", "limits:\n- name: a\n  rate: 1/d\n  burst: 26689",
-			[]string{`4: limits[0].burst: limit cannot be represented: burst 26689 is too large for this rate, at most 26687`}},
-		{"rate too large", "limits:\n- name: a\n  rate: 9223372036854775807/s",
-			[]string{`3: limits[0].rate: limit cannot be represented: burst 9223372036854775807 is too large for this rate, at most 2305843009`}},
-		{"unlimited with a rate", "limits: [{name: a, rate: 1/s, unlimited: true}]",
-			[]string{`1: limits[0].unlimited: cannot be combined with rate or burst`}},
-		{"unlimited with a burst", "limits: [{name: a, burst: 0, unlimited: true}]",
-			[]string{`1: limits[0].unlimited: cannot be combined with rate or burst`}},
-		{"text as a boolean", "limits: [{name: a, unlimited: maybe}]",
-			[]string{`1: limits[0].unlimited: "maybe" is not a boolean: expected true or false`}},
-		{"null boolean", "limits: [{name: a, unlimited: , rate: 1/s}]",
-			[]string{`1: limits[0].unlimited: null is not a boolean: expected true or false`}},
+		{"no rate", "limits:\n- name: a", "2 limits[0].rate"},
+		{"burst without a rate", "limits:\n- name: a\n  burst: 5", "2 limits[0].rate"},
+		{"rate 0 without a burst", "limits:\n- name: a\n  rate: 0", "2 limits[0].burst"},
+		{"number as a rate", "limits:\n- name: a\n  rate: 100", "3 limits[0].rate"},
+		{"null rate", "limits:\n- name: a\n  rate:", "3 limits[0].rate"},
+		{"list as a rate", "limits:\n- name: a\n  rate: [1/s]", "3 limits[0].rate"},
+		{"negative burst", "limits: [{name: a, rate: 1/s, burst: -1}]", "1 limits[0].burst"},
+		{"hexadecimal burst", "limits: [{name: a, rate: 1/s, burst: 0x10}]", "1 limits[0].burst"},
+		{"burst with a fraction", "limits: [{name: a, rate: 1/s, burst: 1.5}]", "1 limits[0].burst"},
+		{"text as a burst", "limits: [{name: a, rate: 1/s, burst: 'five'}]", "1 limits[0].burst"},
+		{"null burst", "limits: [{name: a, rate: 1/s, burst: }]", "1 limits[0].burst"},
+		{"burst beyond integers", "limits: [{name: a, rate: 1/s, burst: 9223372036854775808}]", "1 limits[0].burst"},
+		{"burst too large", "limits:\n- name: a\n  rate: 1/d\n  burst: 26689", "4 limits[0].burst"},
+		{"rate too large", "limits:\n- name: a\n  rate: 9223372036854775807/s", "3 limits[0].rate"},
+		{"unlimited with a rate", "limits: [{name: a, rate: 1/s, unlimited: true}]", "1 limits[0].unlimited"},
+		{"unlimited with a burst", "limits: [{name: a, burst: 0, unlimited: true}]", "1 limits[0].unlimited"},
+		{"text as a boolean", "limits: [{name: a, unlimited: maybe}]", "1 limits[0].unlimited"},
+		{"null boolean", "limits: [{name: a, unlimited: , rate: 1/s}]", "1 limits[0].unlimited"},
 
-		{"bad policy", "limits: [{name: a, burst: 0, on_failure: open}]",
-			[]string{`1: limits[0].on_failure: "open" is not a failure policy: expected allow, deny, local or redis`}},
-		{"boolean as a policy", "limits: [{name: a, burst: 0, on_failure: true}]",
-			[]string{`1: limits[0].on_failure: "true" is not a failure policy: expected allow, deny, local or redis`}},
+		{"bad policy", "limits: [{name: a, burst: 0, on_failure: open}]", "1 limits[0].on_failure"},
+		{"boolean as a policy", "limits: [{name: a, burst: 0, on_failure: true}]", "1 limits[0].on_failure"},
 
-		{"overrides are no list", "limits: [{name: a, burst: 0, overrides: {key: k}}]", []string{`1: limits[0].overrides: is not a list: expected - before each entry, or [] for none`}},
-		{"override is text", "limits: [{name: a, burst: 0, overrides: [k]}]",
-			[]string{`1: limits[0].overrides[0]: "k" is not a mapping: ` + override}},
-		{"override without a key", "limits: [{name: a, burst: 0, overrides: [{burst: 0}]}]",
-			[]string{`1: limits[0].overrides[0].key: is missing: expected the key that the override is for`}},
-		{"override with a key alone", "limits: [{name: a, rate: 1/s, overrides: [{key: k}]}]",
-			[]string{`1: limits[0].overrides[0]: changes nothing: expected rate, burst, quota, concurrent, window, unlimited, plan or anchor_day`}},
-		{"null as a key", "limits: [{name: a, burst: 0, overrides: [{key: null, burst: 0}]}]",
-			[]string{`1: limits[0].overrides[0].key: is not a string: put it in quotes`}},
-		{"empty key", "limits: [{name: a, burst: 0, overrides: [{key: '', burst: 0}]}]",
-			[]string{`1: limits[0].overrides[0].key: is not a key: expected 1 to 1024 bytes of UTF-8`}},
-		{"key given twice", "limits: [{name: a, burst: 0, overrides: [{key: k, burst: 0}, {key: k, burst: 0}]}]",
-			[]string{`1: limits[0].overrides[1].key: is given twice in this limit`}},
-		{"override needs a rate", "limits: [{name: a, burst: 0, overrides: [{key: k, burst: 1}]}]",
-			[]string{`1: limits[0].overrides[0].rate: is missing: ` + ratesAllowed}},
-		{"override with a bad rate", "limits: [{name: a, burst: 0, overrides: [{key: k, rate: 1}]}]",
-			[]string{`1: limits[0].overrides[0].rate: "1" is not a rate: the period is missing: expected a slash and a unit, such as 1/minute`}},
-		{"text as the burst of an override", "limits: [{name: a, burst: 0, overrides: [{key: k, burst: x}]}]",
-			[]string{`1: limits[0].overrides[0].burst: "x" is not a burst: ` + burstAllowed}},
-		{"override with a bad burst", "limits: [{name: a, rate: 1/d, overrides: [{key: k, burst: 26689}]}]",
-			[]string{`1: limits[0].overrides[0].burst: limit cannot be represented: burst 26689 is too large for this rate, at most 26687`}},
+		{"overrides are no list", "limits: [{name: a, burst: 0, overrides: {key: k}}]", "1 limits[0].overrides"},
+		{"override is text", "limits: [{name: a, burst: 0, overrides: [k]}]", "1 limits[0].overrides[0]"},
+		{"override without a key", "limits: [{name: a, burst: 0, overrides: [{burst: 0}]}]", "1 limits[0].overrides[0].key"},
+		{"override with a key alone", "limits: [{name: a, rate: 1/s, overrides: [{key: k}]}]", "1 limits[0].overrides[0]"},
+		{"null as a key", "limits: [{name: a, burst: 0, overrides: [{key: null, burst: 0}]}]", "1 limits[0].overrides[0].key"},
+		{"empty key", "limits: [{name: a, burst: 0, overrides: [{key: '', burst: 0}]}]", "1 limits[0].overrides[0].key"},
+		{"key given twice", "limits: [{name: a, burst: 0, overrides: [{key: k, burst: 0}, {key: k, burst: 0}]}]", "1 limits[0].overrides[1].key"},
+		{"override needs a rate", "limits: [{name: a, burst: 0, overrides: [{key: k, burst: 1}]}]", "1 limits[0].overrides[0].rate"},
+		{"override with a bad rate", "limits: [{name: a, burst: 0, overrides: [{key: k, rate: 1}]}]", "1 limits[0].overrides[0].rate"},
+		{"text as the burst of an override", "limits: [{name: a, burst: 0, overrides: [{key: k, burst: x}]}]", "1 limits[0].overrides[0].burst"},
+		{"override with a bad burst", "limits: [{name: a, rate: 1/d, overrides: [{key: k, burst: 26689}]}]", "1 limits[0].overrides[0].burst"},
 
-		{"several, in the order of their lines", "limits:\n- name: a\n  burst: x\n  on_failure: y\n- name: inline\n  rate: 1\n  overrides: [{}]",
-			[]string{
-				`3: limits[0].burst: "x" is not a burst: ` + burstAllowed,
-				`4: limits[0].on_failure: "y" is not a failure policy: expected allow, deny, local or redis`,
-				`5: limits[1].name: "inline" is reserved: expected another name`,
-				`6: limits[1].rate: "1" is not a rate: the period is missing: expected a slash and a unit, such as 1/minute`,
-			}},
+		{"several, in the order of their lines", "limits:\n- name: a\n  burst: x\n  on_failure: y\n- name: inline\n  rate: 1\n  overrides: [{}]", "3 limits[0].burst, 4 limits[0].on_failure, 5 limits[1].name, 6 limits[1].rate"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s, err := Parse([]byte(c.file), Allow)
@@ -235,10 +203,10 @@ func TestParseErrors(t *testing.T) {
 				t.Fatalf("set %v, error %v", s, err)
 			}
 			fe.File = "f"
-			want := "f:" + strings.Join(c.want, "\nf:")
-			if err.Error() != want {
-				t.Errorf("error\n%v\nwant\n%s", err, want)
+			if got := placesOf(err); got != c.places {
+				t.Errorf("the faults are at %q, want %q", got, c.places)
 			}
+			golden.Error(t, "", err)
 		})
 	}
 }
@@ -429,20 +397,17 @@ func TestNoBeginningOfAFileDeletesAllLimits(t *testing.T) {
 }
 
 func TestFormsThatStayRefused(t *testing.T) {
-	for fields, want := range map[string]string{
-		"notify_at: [80.5]":                    "is not a valid percentage",
-		"notify_at: [~]":                       "is not a valid percentage",
-		"plans: {pro: }":                       "plans.pro: null is not a mapping",
-		"overrides: [~]":                       "overrides[0]: null is not a mapping",
-		"overrides: [{key: , burst: 0}]":       "key: is not a string",
-		"overrides: [{key: !env K, burst: 0}]": "key: is not a string",
-		"overrides: [{key: 7, burst: 0}, {key: '7', burst: 0}]": "is given twice",
-		"anchor_day: 15e-1":    "is not a day of the month",
-		"$schema: limits.json": "is not a field",
+	for fields, field := range map[string]string{
+		"notify_at: [80.5]":                    "notify_at",
+		"notify_at: [~]":                       "notify_at",
+		"plans: {pro: }":                       "plans.pro",
+		"overrides: [~]":                       "overrides[0]",
+		"overrides: [{key: , burst: 0}]":       "overrides[0].key",
+		"overrides: [{key: !env K, burst: 0}]": "overrides[0].key",
+		"overrides: [{key: 7, burst: 0}, {key: '7', burst: 0}]": "overrides[1].key",
+		"anchor_day: 15e-1":    "anchor_day",
+		"$schema: limits.json": "",
 	} {
-		_, err := Parse(fmt.Appendf(nil, "limits: [{name: a, quota: 5/month, %s}]", fields), Allow)
-		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, expected %s", fields, err, want)
-		}
+		wantFault(t, "quota: 5/month, "+fields, field)
 	}
 }

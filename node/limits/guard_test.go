@@ -2,10 +2,13 @@ package limits
 
 import (
 	"log/slog"
+	"regexp"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 // Each way in which a file can arrive leaves the customers their plan, and refuses or holds back the limit.
@@ -97,9 +100,7 @@ func TestAThrottleCannotRefillTheMonth(t *testing.T) {
 		"apply":  r.Apply("", []byte(throttled), false),
 		"reload": r.TryReload(parse(t, throttled)),
 	} {
-		if err == nil || !strings.Contains(err.Error(), "has a shorter period") {
-			t.Errorf("%s: %v", path, err)
-		}
+		golden.Error(t, path, err)
 	}
 	if w := parse(t, throttled).Warnings(); len(w) != 1 {
 		t.Errorf("a file at the start has the warnings %v", w)
@@ -122,7 +123,8 @@ func TestAFileEditKeepsWhatCommandsHaveSet(t *testing.T) {
 		b.hear(t, a)
 		var log strings.Builder
 		b.config.Logger = slog.New(slog.NewTextHandler(&log, nil))
-		if must(t, b.TryReload(parse(t, step[0]))); strings.Contains(log.String(), "earlier values") {
+		must(t, b.TryReload(parse(t, step[0])))
+		if strings.Contains(log.String(), "level=WARN") {
 			t.Errorf("the node that reads the file later has logged %s", &log)
 		}
 		a.hear(t, b)
@@ -181,8 +183,13 @@ func TestWarningOfAZoneThatEndsThePeriod(t *testing.T) {
 			r := newNode(t, "a", "limits: [{name: api, quota: "+c.fields+"}]")
 			r.config.Logger = slog.New(slog.NewTextHandler(&log, nil))
 			must(t, r.PutLimit("", "api", []byte("{quota: "+c.fields+", timezone: "+c.zone+"}")))
-			if warned := strings.Contains(log.String(), "already in the next period"); warned != c.ends {
+			warning := regexp.MustCompile(`level=WARN .* field=timezone`).FindString(log.String())
+			warned := warning != ""
+			if warned != c.ends {
 				t.Errorf("%+v: the log is %s", c, &log)
+			}
+			if warned {
+				golden.Text(t, "", warning)
 			}
 		})
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/protocol"
 	"github.com/tokenring/tokenring/test/support/alloc"
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/test/support/long"
 )
 
@@ -259,6 +260,7 @@ func BenchmarkResolveBesideLayers(b *testing.B) {
 
 func TestPatchOverride(t *testing.T) {
 	const boosted = `{"quota":"7/month","anchor_day":3,"expires":"2200-01-01T00:00:00Z","then":{"plan":"pro","anchor_day":3}}`
+	const refused = "refused"
 	for _, c := range []struct{ before, patch, want, dropped string }{
 		{"", `{"plan":"pro"}`, "plan pro", ""},
 		{`{"plan":"pro","anchor_day":3}`, `{"plan":"max"}`, "plan max, anchor_day 3", ""},
@@ -275,13 +277,13 @@ func TestPatchOverride(t *testing.T) {
 			"quota 7/month, anchor_day 3, expires 2200-01-01T00:00:00Z"},
 		{`{"plan":"pro","expires":"2200-01-01"}`, `{"plan":null}`, "", "plan pro, expires 2200-01-01T00:00:00Z"},
 
-		{"", `{}`, "! names no field", ""},
-		{"", `[]`, "! is not a mapping", ""},
-		{"", `{"shadow":null}`, `! "shadow" is not a field`, ""},
-		{"", `{"expires":"2200-01-01"}`, "! would change nothing", ""},
-		{`{"plan":"pro"}`, `{"plan":"gold"}`, `! "gold" is not defined`, ""},
-		{`{"plan":"pro"}`, `{"plan":"max","quota":"7/month"}`, "! expected a plan or numbers", ""},
-		{`{"plan":"pro"}`, `{"quota":"7/month","expires":"1999-01-01"}`, "! has passed", ""},
+		{"", `{}`, refused, ""},
+		{"", `[]`, refused, ""},
+		{"", `{"shadow":null}`, refused, ""},
+		{"", `{"expires":"2200-01-01"}`, refused, ""},
+		{`{"plan":"pro"}`, `{"plan":"gold"}`, refused, ""},
+		{`{"plan":"pro"}`, `{"plan":"max","quota":"7/month"}`, refused, ""},
+		{`{"plan":"pro"}`, `{"quota":"7/month","expires":"1999-01-01"}`, refused, ""},
 	} {
 		r, id := newNode(t, "a", customersFile).Registry, ID{"api", "k"}
 		if c.before != "" {
@@ -292,12 +294,13 @@ func TestPatchOverride(t *testing.T) {
 		if e := r.Set().Find(id); e != nil {
 			got = e.Describe()
 		}
-		if want, refused := strings.CutPrefix(c.want, "! "); refused {
-			if err == nil || !strings.Contains(err.Error(), want) || r.Set() != before {
-				t.Errorf("%s on %s: %v, expected %s", c.patch, c.before, err, want)
+		if c.want == refused {
+			golden.Error(t, c.patch, err)
+			if r.Set() != before {
+				t.Errorf("%s on %s has changed the limits", c.patch, c.before)
 			}
-		} else if err != nil || got != want || dropped != c.dropped {
-			t.Errorf("%s on %s: %q without %q, %v, expected %q without %q", c.patch, c.before, got, dropped, err, want, c.dropped)
+		} else if err != nil || got != c.want || dropped != c.dropped {
+			t.Errorf("%s on %s: %q without %q, %v, expected %q without %q", c.patch, c.before, got, dropped, err, c.want, c.dropped)
 		}
 	}
 }

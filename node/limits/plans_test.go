@@ -7,6 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 	"unsafe"
+
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 const plansFile = `
@@ -68,48 +70,45 @@ func TestChoiceOfPlanAndDay(t *testing.T) {
 }
 
 func TestInvalidPlans(t *testing.T) {
-	for _, c := range []struct{ limit, want string }{
-		{"quota: 5/month, plans: [pro]", "plans: is not a mapping"},
-		{"quota: 5/month, plans: {pro: 7}", "plans.pro: \"7\" is not a mapping"},
-		{"quota: 5/month, plans: {pro: {}}", "plans.pro: has no numbers"},
-		{"quota: 5/month, plans: {a b: {quota: 9/month}}", `plans: "a b" is not the name of a plan`},
-		{"quota: 5/month, plans: {pro: {quota: 9/day}}", "plans.pro.quota: \"9/day\" has another period"},
-		{"quota: 5/month, plans: {pro: {quota: many}}", "plans.pro.quota: \"many\" is not a quota"},
-		{"quota: 5/month, plans: {pro: {rate: 9/s}}", "plans.pro.rate: is another kind"},
-		{"quota: 5/month, plans: {pro: {burst: 9}}", "plans.pro.burst: only applies to a rate"},
-		{"quota: 5/month, plans: {pro: {quota: 9/month, timezone: UTC}}", `plans.pro: "timezone" is not a field`},
-		{"unlimited: true, plans: {pro: {rate: 9/s}}", "plans: need a limit with"},
-		{"rate: 5/s, plan_from: header:X-Plan", "plan_from: has no plan"},
-		{"rate: 5/s, plans: {pro: {burst: 9}}, plan_from: X-Plan", "plan_from: \"X-Plan\" is not a header"},
-		{"rate: 5/s, plans: {pro: {burst: 9}}, plan_from: header:x, identify: header:X", "plan_from: is the header of identify"},
-		{"quota: 5/month, plan: pro", `"plan" is not a field`},
-		{"quota: 5/month, anchor_day: 32", "anchor_day: 32 is out of range"},
-		{"quota: 5/month, anchor_day: 0", "anchor_day: 0 is out of range"},
-		{"quota: 5/month, anchor_day: 17th", "anchor_day: \"17th\" is not a day"},
-		{"quota: 5/30d, anchor_day: 2", "anchor_day: only applies to a monthly quota"},
-		{"rate: 5/s, keep_usage: 7d", "keep_usage: only applies to a quota"},
-		{"quota: 5/day, keep_usage: 7", "keep_usage: \"7\" is not a valid duration"},
-		{"quota: 5/day, keep_usage: -1d", "keep_usage: \"-1d\" is not a valid duration"},
-		{"quota: 5/month, overrides: [{key: k, anchor_day: 2}]", "anchor_day: the limit has no billing days"},
-		{"quota: 5/month, anchor_day: 1, overrides: [{key: k, quota: 1/day}]", "quota: \"1/day\" has another period"},
-		{"rate: 5/s, overrides: [{key: k, plan: null}]", "plan: is not a name"},
-		{"rate: 5/s, overrides: [{key: k, burst: 0, then: {burst: 1}}]", "then: only applies after an expiry"},
-		{"rate: 5/s, overrides: [{key: k, burst: 0, expires: 2200-01-01, then: {plan: pro}}]", "then.plan: \"pro\" is not defined"},
-		{"rate: 5/s, overrides: [{key: k, burst: 0, expires: 2200-01-01, then: {}}]", "then: changes nothing"},
-		{"rate: 5/s, overrides: [{key: k, burst: 0, expires: 2200-01-01, then: pro}]", "then: \"pro\" is not a mapping"},
-		{"rate: 5/s, overrides: [{key: k, burst: 0, expires: 2200-01-01, then: {burst: 1, expires: 2201-01-01}}]", `then: "expires" is not a field`},
-		{"rate: 5/s, overrides: [{key: k, plan: pro}]", "plan: \"pro\" is not defined: the limit has no plans"},
-		{"rate: 5/s, plans: {pro: {burst: 9}}, overrides: [{key: k, plan: Pro}]", "expected one of pro"},
-		{"rate: 5/s, plans: {pro: {burst: 9}}, overrides: [{key: k, plan: pro, burst: 0}]", "plan: excludes"},
-		{"rate: 5/s, overrides: [{key: k, expires: 2200-01-01}]", "changes nothing"},
-		{"rate: 5/s, overrides: [{key: k, burst: 0, expires: 24h}]", "expires: \"24h\" is not a time"},
-		{"rate: 5/s, overrides: [{key: k, burst: 0, expires: 2200-01-01T10:00:00}]", "has no time zone"},
-		{"rate: 5/s, overrides: [{key: k, burst: 0, expires: 9999-12-31}]", "expires: \"9999-12-31\" is out of range"},
+	for fields, field := range map[string]string{
+		"quota: 5/month, plans: [pro]":                                                                           "plans",
+		"quota: 5/month, plans: {pro: 7}":                                                                        "plans.pro",
+		"quota: 5/month, plans: {pro: {}}":                                                                       "plans.pro",
+		"quota: 5/month, plans: {a b: {quota: 9/month}}":                                                         "plans",
+		"quota: 5/month, plans: {pro: {quota: 9/day}}":                                                           "plans.pro.quota",
+		"quota: 5/month, plans: {pro: {quota: many}}":                                                            "plans.pro.quota",
+		"quota: 5/month, plans: {pro: {rate: 9/s}}":                                                              "plans.pro.rate",
+		"quota: 5/month, plans: {pro: {burst: 9}}":                                                               "plans.pro.burst",
+		"quota: 5/month, plans: {pro: {quota: 9/month, timezone: UTC}}":                                          "plans.pro",
+		"unlimited: true, plans: {pro: {rate: 9/s}}":                                                             "plans",
+		"rate: 5/s, plan_from: header:X-Plan":                                                                    "plan_from",
+		"rate: 5/s, plans: {pro: {burst: 9}}, plan_from: X-Plan":                                                 "plan_from",
+		"rate: 5/s, plans: {pro: {burst: 9}}, plan_from: header:x, identify: header:X":                           "plan_from",
+		"quota: 5/month, plan: pro":                                                                              "",
+		"quota: 5/month, anchor_day: 32":                                                                         "anchor_day",
+		"quota: 5/month, anchor_day: 0":                                                                          "anchor_day",
+		"quota: 5/month, anchor_day: 17th":                                                                       "anchor_day",
+		"quota: 5/30d, anchor_day: 2":                                                                            "anchor_day",
+		"rate: 5/s, keep_usage: 7d":                                                                              "keep_usage",
+		"quota: 5/day, keep_usage: 7":                                                                            "keep_usage",
+		"quota: 5/day, keep_usage: -1d":                                                                          "keep_usage",
+		"quota: 5/month, overrides: [{key: k, anchor_day: 2}]":                                                   "overrides[0].anchor_day",
+		"quota: 5/month, anchor_day: 1, overrides: [{key: k, quota: 1/day}]":                                     "overrides[0].quota",
+		"rate: 5/s, overrides: [{key: k, plan: null}]":                                                           "overrides[0].plan",
+		"rate: 5/s, overrides: [{key: k, burst: 0, then: {burst: 1}}]":                                           "overrides[0].then",
+		"rate: 5/s, overrides: [{key: k, burst: 0, expires: 2200-01-01, then: {plan: pro}}]":                     "overrides[0].then.plan",
+		"rate: 5/s, overrides: [{key: k, burst: 0, expires: 2200-01-01, then: {}}]":                              "overrides[0].then",
+		"rate: 5/s, overrides: [{key: k, burst: 0, expires: 2200-01-01, then: pro}]":                             "overrides[0].then",
+		"rate: 5/s, overrides: [{key: k, burst: 0, expires: 2200-01-01, then: {burst: 1, expires: 2201-01-01}}]": "overrides[0].then",
+		"rate: 5/s, overrides: [{key: k, plan: pro}]":                                                            "overrides[0].plan",
+		"rate: 5/s, plans: {pro: {burst: 9}}, overrides: [{key: k, plan: Pro}]":                                  "overrides[0].plan",
+		"rate: 5/s, plans: {pro: {burst: 9}}, overrides: [{key: k, plan: pro, burst: 0}]":                        "overrides[0].plan",
+		"rate: 5/s, overrides: [{key: k, expires: 2200-01-01}]":                                                  "overrides[0]",
+		"rate: 5/s, overrides: [{key: k, burst: 0, expires: 24h}]":                                               "overrides[0].expires",
+		"rate: 5/s, overrides: [{key: k, burst: 0, expires: 2200-01-01T10:00:00}]":                               "overrides[0].expires",
+		"rate: 5/s, overrides: [{key: k, burst: 0, expires: 9999-12-31}]":                                        "overrides[0].expires",
 	} {
-		_, err := Parse([]byte("limits: [{name: a, "+c.limit+"}]"), Allow)
-		if err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "\n") {
-			t.Errorf("%s: error %v, want one with %s", c.limit, err, c.want)
-		}
+		wantFault(t, fields, field)
 	}
 }
 
@@ -123,14 +122,19 @@ func TestRepricingIsOneEdit(t *testing.T) {
 	if got := chosen(b.Set(), "acme", "", 0); got != "pro: 200000, day 17" {
 		t.Errorf("acme gets %q", got)
 	}
+	// The error begins with any one of the affected keys, so only the rest is compared.
+	wantConflict := func(field string, err error) {
+		t.Helper()
+		_, cause, found := strings.Cut(fmt.Sprint(err), ": "+field+": ")
+		if !found {
+			t.Errorf("removal of %s while it is in use: %v", field, err)
+		}
+		golden.Text(t, field, cause)
+	}
 	err := b.PutLimit("", "api", []byte(`{"quota":"5/month","anchor_day":1,"plans":{"vip":{"unlimited":true}}}`))
-	if err == nil || !strings.Contains(err.Error(), `plan: "pro" is not defined`) {
-		t.Errorf("removal of a plan in use: %v", err)
-	}
+	wantConflict("plan", err)
 	err = b.PutLimit("", "api", []byte(`{"quota":"5/month","plans":{"pro":{"burst":0},"vip":{"unlimited":true}}}`))
-	if err == nil || !strings.Contains(err.Error(), "the limit has no billing days") {
-		t.Errorf("removal of billing days in use: %v", err)
-	}
+	wantConflict("anchor_day", err)
 }
 
 func TestOverridesWithoutNumbersAreStored(t *testing.T) {

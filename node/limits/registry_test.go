@@ -16,6 +16,7 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/protocol"
 	"github.com/tokenring/tokenring/test/support/alloc"
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/test/support/testseed"
 )
 
@@ -104,27 +105,23 @@ func TestCommandsThatAreWrong(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		err  error
-		want string
 	}{
-		{"rate", n.PutLimit("", "api", []byte(`{"rate":"10"}`)), `rate: "10" is not a rate: the period is missing: expected a slash and a unit, such as 10/minute`},
-		{"two faults", n.PutLimit("", "api", []byte(`{"rate":"1/s","burst":-1,"colour":1}`)),
-			`"colour" is not a field: expected name, rate, burst, quota, timezone, concurrent, hold, window, unlimited, on_failure, identify, secret, shadow, max_wait, lockout, max_pause, colocate_with, plans, plan_from, anchor_day, keep_usage, notify_at, overrides; burst: "-1" is not a burst: ` + burstAllowed},
-		{"no JSON", n.PutLimit("", "api", []byte(`{"rate":`)), "did not find expected node content"},
-		{"nothing", n.PutLimit("", "api", nil), "is empty"},
-		{"another name", n.PutLimit("", "api", []byte(`{"name":"b","rate":"1/s"}`)), `name: "b" is another limit: expected "api", or no name`},
-		{"reserved", n.PutLimit("", "inline", []byte(`{"rate":"1/s"}`)), `"inline" cannot name a limit`},
-		{"name", n.PutLimit("", "a/b", []byte(`{"rate":"1/s"}`)), `"a/b" cannot name a limit`},
-		{"override of nothing", n.PutOverride("", ID{"apo", "k"}, []byte(`{"rate":"1/s"}`)), `limit "apo" is not defined`},
-		{"override without a key", n.PutOverride("", ID{"api", ""}, []byte(`{"rate":"1/s"}`)), `"" is not a key`},
-		{"override says nothing", n.PutOverride("", ID{"api", "k"}, []byte(`{}`)), "changes nothing: expected rate, burst, quota, concurrent, window, unlimited, plan or anchor_day"},
-		{"override of another key", n.PutOverride("", ID{"api", "k"}, []byte(`{"key":"l","burst":1}`)), `key: "l" is another key: expected "k", or no key`},
-		{"delete nothing", n.Delete("", ID{Limit: "apo"}), `limit "apo" is not defined`},
-		{"delete no override", n.Delete("", ID{"api", "k"}), `limit "api" has no override for the key "k"`},
-		{"apply", n.Apply("", []byte("limits:\n- {name: new, rate: 1/s}\n- {name: api, rate: x}"), true), "limits file:3: limits[1].rate: "},
+		{"rate", n.PutLimit("", "api", []byte(`{"rate":"10"}`))},
+		{"two faults", n.PutLimit("", "api", []byte(`{"rate":"1/s","burst":-1,"colour":1}`))},
+		{"no JSON", n.PutLimit("", "api", []byte(`{"rate":`))},
+		{"nothing", n.PutLimit("", "api", nil)},
+		{"another name", n.PutLimit("", "api", []byte(`{"name":"b","rate":"1/s"}`))},
+		{"reserved", n.PutLimit("", "inline", []byte(`{"rate":"1/s"}`))},
+		{"name", n.PutLimit("", "a/b", []byte(`{"rate":"1/s"}`))},
+		{"override of nothing", n.PutOverride("", ID{"apo", "k"}, []byte(`{"rate":"1/s"}`))},
+		{"override without a key", n.PutOverride("", ID{"api", ""}, []byte(`{"rate":"1/s"}`))},
+		{"override says nothing", n.PutOverride("", ID{"api", "k"}, []byte(`{}`))},
+		{"override of another key", n.PutOverride("", ID{"api", "k"}, []byte(`{"key":"l","burst":1}`))},
+		{"delete nothing", n.Delete("", ID{Limit: "apo"})},
+		{"delete no override", n.Delete("", ID{"api", "k"})},
+		{"apply", n.Apply("", []byte("limits:\n- {name: new, rate: 1/s}\n- {name: api, rate: x}"), true)},
 	} {
-		if c.err == nil || !strings.Contains(c.err.Error(), c.want) {
-			t.Errorf("%s: error %v, want %s", c.name, c.err, c.want)
-		}
+		golden.Error(t, c.name, c.err)
 	}
 	if n.Set() != before || len(n.told) > 0 {
 		t.Error("a command that is wrong has changed something")
@@ -648,8 +645,7 @@ func TestEditInTheSecondOfTheStart(t *testing.T) {
 		must(t, author.PutLimit("", "api", []byte(`{"rate":"5/m"}`)))
 		var log strings.Builder
 		_, err := NewRegistry(RegistryConfig{Read: parse(t, oneLimit), Logger: slog.New(slog.NewTextHandler(&log, nil))}).Merge(author.told[0])
-		if err != nil || !strings.Contains(log.String(), "take precedence over the limits file") {
-			t.Errorf("%v, logged %s", err, &log)
-		}
+		must(t, err)
+		wantLog(t, "", &log, 2)
 	})
 }

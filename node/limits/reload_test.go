@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/tokenring/tokenring/node/protocol"
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 // exchange gives each registry the edits of all others.
@@ -204,9 +205,7 @@ func TestDormantOverrides(t *testing.T) {
 		if got := maps.Collect(r.Set().Dormant()); got["api"] != 2 || !strings.Contains(log.String(), "limit=api overrides=2") {
 			t.Errorf("dormant: %v, log:\n%s", got, &log)
 		}
-		if err := r.PutLimit("", "api", []byte("rate: 1/s")); err == nil || !strings.Contains(err.Error(), "dormant overrides with a quota") {
-			t.Errorf("a limit of another kind: %v", err)
-		}
+		golden.Error(t, "a limit of another kind", r.PutLimit("", "api", []byte("rate: 1/s")))
 		must(t, c.do(r))
 		must(t, r.Apply("", []byte(file), false))
 		if got := []int64{burstFor(r, "made-up-1"), burstFor(r, "made-up-2")}; !slices.Equal(got, c.want) {

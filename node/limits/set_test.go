@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 func TestDefault(t *testing.T) {
@@ -67,9 +69,8 @@ func TestPolicyNames(t *testing.T) {
 		}
 	}
 	for _, s := range []string{"", "al low", "open"} {
-		if _, err := ParsePolicy(s); err == nil || !strings.HasSuffix(err.Error(), "expected allow, deny, local or redis") {
-			t.Errorf("ParsePolicy(%q): error %v", s, err)
-		}
+		_, err := ParsePolicy(s)
+		golden.Error(t, s, err)
 	}
 	if s := Policy(9).String(); s != "policy 9" {
 		t.Errorf("an unknown policy prints as %q", s)

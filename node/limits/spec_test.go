@@ -12,6 +12,7 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/protocol"
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 func kind(t *testing.T, text string, burst int64) bucket.Limit {
@@ -63,40 +64,38 @@ func TestQuotasAndPlacesInAFile(t *testing.T) {
 }
 
 func TestQuotasAndPlacesThatCannotBe(t *testing.T) {
-	for text, want := range map[string]string{
-		"quota: 5":                                           `quota: "5" is not a quota: the period is missing`,
-		"quota: [5]":                                         "quota: is not a quota: expected a quota such as 10000/day",
-		"quota: 0/day":                                       `quota: "0/day" allows nothing: expected at least 1, or a burst of 0 to deny everything`,
-		"quota: 5/fortnight":                                 `quota: "5/fortnight" is not a quota`,
-		"quota: -5/day":                                      `quota: "-5/day" is not a quota`,
-		"quota: 5/1us":                                       "a period lasts from 1ms to 100 years",
-		"quota: 99999999999999999999/day":                    "is too large: at most 9223372036854775807",
-		"quota: 5/day, timezone: Mars":                       `timezone: unknown time zone "Mars": expected a name such as Europe/Berlin or UTC`,
-		"quota: 5/day, timezone: europe/berlin":              `unknown time zone "europe/berlin": expected Europe/Berlin`,
-		"quota: 5/day, timezone: america/new york":           `expected America/New_York`,
-		`quota: 5/day, timezone: ""`:                         "timezone: is empty: expected a name such as Europe/Berlin, or no timezone for UTC",
-		"quota: 5/day, overrides: [{key: k, burst: 9}]":      "overrides[0].burst: only applies to a rate, and the limit has a quota: expected quota",
-		"quota: 5/day, timezone: local":                      `unknown time zone "local": expected a name such as Europe/Berlin`,
-		"quota: 5/day, timezone: Local":                      "timezone: unknown time zone",
-		"quota: 5/day, timezone: ../passwd":                  "timezone: unknown time zone",
-		"quota: 5/day, rate: 1/s":                            "quota: cannot be combined with rate: expected one of the two",
-		"quota: 5/day, burst: 5":                             "quota: cannot be combined with burst: expected one of the two",
-		"quota: 5/day, unlimited: true":                      "unlimited: cannot be combined with quota",
-		"quota: 5/day, hold: 5s":                             "hold: only applies to a concurrency limit",
-		"rate: 5/s, timezone: UTC":                           "timezone: only applies to a quota",
-		"concurrent: 0":                                      "concurrent: 0 is out of range: expected a whole number from 1 to 10000",
-		"concurrent: 10001":                                  "concurrent: 10001 is out of range: expected a whole number from 1 to 10000",
-		"concurrent: many":                                   `concurrent: "many" is not a number of slots: expected a whole number from 1 to 10000`,
-		"concurrent: 4, hold: 60":                            `hold: "60" has no unit: write 60s for seconds`,
-		"concurrent: 4, hold: 0s":                            `hold: "0s" is not a valid duration: expected a duration such as 60s`,
-		"concurrent: 4, quota: 5/day":                        "concurrent: cannot be combined with quota: expected one of the two",
-		"quota: 5/day, overrides: [{key: k, rate: 1/s}]":     "the limit has a quota: expected an override with one too, or unlimited",
-		"quota: 5/day, overrides: [{key: k, timezone: UTC}]": `"timezone" is not a field`,
-		"rate: 5/s, overrides: [{key: k, concurrent: 3}]":    "the limit has a rate: expected an override with one too, or unlimited",
+	for fields, field := range map[string]string{
+		"quota: 5":                                       "quota",
+		"quota: [5]":                                     "quota",
+		"quota: 0/day":                                   "quota",
+		"quota: 5/fortnight":                             "quota",
+		"quota: -5/day":                                  "quota",
+		"quota: 5/1us":                                   "quota",
+		"quota: 99999999999999999999/day":                "quota",
+		"quota: 5/day, timezone: Mars":                   "timezone",
+		"quota: 5/day, timezone: europe/berlin":          "timezone",
+		"quota: 5/day, timezone: america/new york":       "timezone",
+		`quota: 5/day, timezone: ""`:                     "timezone",
+		"quota: 5/day, overrides: [{key: k, burst: 9}]":  "overrides[0].burst",
+		"quota: 5/day, timezone: local":                  "timezone",
+		"quota: 5/day, timezone: Local":                  "timezone",
+		"quota: 5/day, timezone: ../passwd":              "timezone",
+		"quota: 5/day, rate: 1/s":                        "quota",
+		"quota: 5/day, burst: 5":                         "quota",
+		"quota: 5/day, unlimited: true":                  "unlimited",
+		"quota: 5/day, hold: 5s":                         "hold",
+		"rate: 5/s, timezone: UTC":                       "timezone",
+		"concurrent: 0":                                  "concurrent",
+		"concurrent: 10001":                              "concurrent",
+		"concurrent: many":                               "concurrent",
+		"concurrent: 4, hold: 60":                        "hold",
+		"concurrent: 4, hold: 0s":                        "hold",
+		"concurrent: 4, quota: 5/day":                    "concurrent",
+		"quota: 5/day, overrides: [{key: k, rate: 1/s}]": "overrides[0]",
+		"quota: 5/day, overrides: [{key: k, quota: 9/day, timezone: UTC}]": "overrides[0]",
+		"rate: 5/s, overrides: [{key: k, concurrent: 3}]":                  "overrides[0]",
 	} {
-		if _, err := Parse([]byte("limits: [{name: a, "+text+"}]"), Allow); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: error %v, want %s", text, err, want)
-		}
+		wantFault(t, fields, field)
 	}
 }
 
@@ -137,18 +136,14 @@ func TestChangeOfTheKind(t *testing.T) {
 		t.Fatal(err)
 	}
 	err := put(ID{Limit: "api"}, `{"quota":"5/day"}`)
-	if err == nil || !strings.Contains(err.Error(), `limit "api" has overrides with a rate, and would have a quota: delete them first, or apply a limits file that changes both`) {
-		t.Errorf("another kind than that of an override: %v", err)
-	}
+	golden.Error(t, "another kind than that of an override", err)
 	if err := put(ID{Limit: "api"}, `{"quota":"5/day","overrides":[{"key":"vip","quota":"7/day"}]}`); err != nil {
 		t.Error(err)
 	}
 	if got := r.Set().Resolve("api", "vip").Limit.Burst(); got != 7 {
 		t.Errorf("the override has %d tokens, want 7", got)
 	}
-	if err := put(ID{"api", "other"}, `{"rate":"9/s"}`); err == nil || !strings.Contains(err.Error(), "expected an override with one too") {
-		t.Errorf("an override of another kind: %v", err)
-	}
+	golden.Error(t, "an override of another kind", put(ID{"api", "other"}, `{"rate":"9/s"}`))
 	late := fmt.Sprintf(`{"edits":[{"limit":"api","key":"late","rate":"9/s","burst":9,"version":%d,"node":"b"}]}`, r.version+1)
 	if _, err := r.Merge([]byte(late)); err != nil {
 		t.Fatal(err)
@@ -219,50 +214,47 @@ func TestSpellingsOfWindows(t *testing.T) {
 }
 
 func TestSenselessCombinationsAreRefused(t *testing.T) {
-	for fields, want := range map[string]string{
-		"window: 100/month":            `window: "100/month" cannot slide, since a month has no fixed length: expected days, such as 100/30d, or quota: 100/month`,
-		"window: 100/y":                "100/365d, or quota: 100/year",
-		"window: 0/1m":                 "allows nothing",
-		"window: 1001/1m":              "expected at most 1000",
-		"window: 5":                    "the period is missing",
-		"window: 5/1us":                "a window lasts from 1ms",
-		"window: 5/m, rate: 5/m":       "window: cannot be combined with rate",
-		"window: 5/m, burst: 5":        "window: cannot be combined with burst",
-		"window: 5/m, quota: 5/m":      "window: cannot be combined with quota",
-		"window: 5/m, unlimited: true": "unlimited: cannot be combined with window",
-		"window: 5/d, timezone: UTC":   "timezone: only applies to a quota",
-		"window: 5/m, hold: 1m":        "hold: only applies to a concurrency limit",
-		"window: 5/m, keep_usage: 1d":  "keep_usage: only applies to a quota",
-		"window: 5/30d, anchor_day: 1": "anchor_day: only applies to a monthly quota",
+	for fields, field := range map[string]string{
+		"window: 100/month":            "window",
+		"window: 100/y":                "window",
+		"window: 0/1m":                 "window",
+		"window: 1001/1m":              "window",
+		"window: 5":                    "window",
+		"window: 5/1us":                "window",
+		"window: 5/m, rate: 5/m":       "window",
+		"window: 5/m, burst: 5":        "window",
+		"window: 5/m, quota: 5/m":      "window",
+		"window: 5/m, unlimited: true": "unlimited",
+		"window: 5/d, timezone: UTC":   "timezone",
+		"window: 5/m, hold: 1m":        "hold",
+		"window: 5/m, keep_usage: 1d":  "keep_usage",
+		"window: 5/30d, anchor_day: 1": "anchor_day",
 
-		"window: 5/m, plans: {pro: {window: 9/h}}":                  `plans.pro.window: "9/1h" has another length than the limit's "5/1m"`,
-		"window: 5/m, plans: {pro: {rate: 9/m}}":                    "plans.pro.rate: is another kind than the limit's: expected window or unlimited",
-		"rate: 5/m, plans: {pro: {window: 9/m}}":                    "plans.pro.window: is another kind",
-		"window: 5/m, overrides: [{key: k, quota: 9/m}]":            "the limit has a window",
-		"window: 5/m, overrides: [{key: k, burst: 9}]":              "burst: only applies to a rate, and the limit has a window",
-		"window: 5/m, overrides: [{key: k, burst: 0, lockout: 1m}]": `"lockout" is not a field`,
-		"rate: 5/m, plans: {pro: {rate: 9/m, max_wait: 1s}}":        `"max_wait" is not a field`,
+		"window: 5/m, plans: {pro: {window: 9/h}}":                  "plans.pro.window",
+		"window: 5/m, plans: {pro: {rate: 9/m}}":                    "plans.pro.rate",
+		"rate: 5/m, plans: {pro: {window: 9/m}}":                    "plans.pro.window",
+		"window: 5/m, overrides: [{key: k, quota: 9/m}]":            "overrides[0]",
+		"window: 5/m, overrides: [{key: k, burst: 9}]":              "overrides[0].burst",
+		"window: 5/m, overrides: [{key: k, burst: 0, lockout: 1m}]": "overrides[0]",
+		"rate: 5/m, plans: {pro: {rate: 9/m, max_wait: 1s}}":        "plans.pro",
 
-		"window: 5/m, max_wait: 1s":       "max_wait: only applies to a rate, whose tokens come back one by one, and the limit has a window",
-		"quota: 5/m, max_wait: 1s":        "the limit has a quota",
-		"concurrent: 5, max_wait: 1s":     "max_wait: only applies to a rate",
-		"rate: 0, burst: 5, max_wait: 1s": "the limit never refills",
-		"unlimited: true, max_wait: 1s":   "the limit is unlimited",
-		"rate: 5/s, max_wait: 25h":        "from 1ms to 24h",
-		"rate: 5/s, max_wait: 500":        `max_wait: "500" has no unit`,
-		"rate: 5/s, max_wait: 0s":         "or remove the field",
-		"rate: 5/s, max_wait: [1s]":       "max_wait: is not a duration",
-		"concurrent: 5, lockout: 1m":      "lockout: only applies to tokens that a key can use up",
-		"unlimited: true, lockout: 1m":    "the limit is unlimited",
-		"burst: 0, lockout: 1m":           "the limit denies everything",
-		"rate: 5/s, lockout: 0":           "or remove the field",
-		"rate: 5/s, lockout: -1m":         "lockout: \"-1m\" is not a valid duration",
-		"rate: 5/s, lockout: 1 moon":      "is not a valid duration",
+		"window: 5/m, max_wait: 1s":       "max_wait",
+		"quota: 5/m, max_wait: 1s":        "max_wait",
+		"concurrent: 5, max_wait: 1s":     "max_wait",
+		"rate: 0, burst: 5, max_wait: 1s": "max_wait",
+		"unlimited: true, max_wait: 1s":   "max_wait",
+		"rate: 5/s, max_wait: 25h":        "max_wait",
+		"rate: 5/s, max_wait: 500":        "max_wait",
+		"rate: 5/s, max_wait: 0s":         "max_wait",
+		"rate: 5/s, max_wait: [1s]":       "max_wait",
+		"concurrent: 5, lockout: 1m":      "lockout",
+		"unlimited: true, lockout: 1m":    "lockout",
+		"burst: 0, lockout: 1m":           "lockout",
+		"rate: 5/s, lockout: 0":           "lockout",
+		"rate: 5/s, lockout: -1m":         "lockout",
+		"rate: 5/s, lockout: 1 moon":      "lockout",
 	} {
-		_, err := Parse([]byte("limits:\n- {name: ok, rate: 1/s}\n- {name: a, "+fields+"}"), Allow)
-		if file, ok := errors.AsType[*FileError](err); !ok || len(file.Faults) != 1 || file.Faults[0].Line != 3 || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, expected %q on line 3", fields, err, want)
-		}
+		want := field + ": " + wantFault(t, fields, field)
 		if err := NewRegistry(RegistryConfig{}).PutLimit("", "a", []byte("{"+fields+"}")); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s in a command: %v, expected %q", fields, err, want)
 		}

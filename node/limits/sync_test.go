@@ -2,11 +2,14 @@ package limits
 
 import (
 	"log/slog"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 const customers = `limits:
@@ -117,8 +120,8 @@ func TestProvisionalEdits(t *testing.T) {
 					if got := inForce(cluster.Set()); got != want {
 						t.Errorf("the cluster has\n%s\nwant\n%s", got, want)
 					}
-					if !strings.Contains(n.log.String(), "accepted while it was isolated") {
-						t.Errorf("no warning in the log:\n%s", &n.log)
+					if !regexp.MustCompile(`level=WARN .* limits=\S+ keys=\d`).MatchString(n.log.String()) {
+						t.Errorf("no warning of dropped edits in the log:\n%s", &n.log)
 					}
 
 					// The same edits stay if the cluster has nothing against them, as for its first node.
@@ -143,9 +146,7 @@ func TestAnIsolatedNodeChangesOnlyThePeriodsOfItsOwnQuotas(t *testing.T) {
 	must(t, n.PutLimit("", "own", []byte(`{"quota":"5/month"}`)))
 	must(t, n.PutLimit("", "own", []byte(`{"quota":"5/day"}`)))
 	shorten := apply("limits: [{name: api, quota: 10/5s}]")
-	if err := shorten(n.Registry); err == nil || !strings.Contains(err.Error(), "has not joined its cluster") {
-		t.Errorf("a shorter period gives %v", err)
-	}
+	golden.Error(t, "", shorten(n.Registry))
 	n.joined = true
 	must(t, shorten(n.Registry))
 }

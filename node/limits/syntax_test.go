@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 // spellings has what people type, and the canonical rate and quota. An empty one means that the field refuses it.
@@ -83,47 +84,42 @@ func TestSpellings(t *testing.T) {
 }
 
 func TestErrorsNameThePart(t *testing.T) {
-	for typed, want := range map[string]string{
-		"100/M":            `the unit "M" is ambiguous: write minute or month`,
-		"100/15M":          `the unit "M" is ambiguous`,
-		"1m/day":           `the count "1m" is ambiguous: write 1M for millions`,
-		"1,5/s":            `the count "1,5" is ambiguous`,
-		"0,500/s":          `the count "0,500" is ambiguous`,
-		"1,500k/day":       `the count "1,500k" is ambiguous`,
-		"10.000/day":       `the count "10.000" is ambiguous`,
-		"1.500k/day":       `the count "1.500k" is ambiguous`,
-		"1.5/s":            `the count "1.5" is not a whole number`,
-		"1.0005k/s":        `the count "1.0005k" is not a whole number`,
-		"ten/s":            `the count "ten" is invalid`,
-		"-1/s":             `the count "-1" is invalid`,
-		"1 0/s":            `the count "1 0" is invalid`,
-		"/s":               "the count is missing",
-		"9999999999999M/s": "the count is too large",
-		"100/fortnight":    `the unit "fortnight" is unknown: expected second, minute`,
-		"100/15":           `the period "15" has no unit: write 15s for seconds or 15m for minutes`,
-		"100/":             "the period is missing",
-		"100":              "the period is missing: expected a slash and a unit, such as 100/minute",
-		"100/3 months":     `the period "3 months" has no fixed length`,
-		"100/0 days":       `the period "0 days" must be longer than zero`,
-		"100/1.000 days":   `the period "1.000 days" is invalid`,
-		"100/999999 days":  `the period "999999 days" is too long`,
-		"100:minute":       "the separator is missing",
-		`100\m`:            "the separator is missing",
-		"100//m":           `the separator "/" occurs more than once`,
+	for _, typed := range []string{
+		"100/M",
+		"100/15M",
+		"1m/day",
+		"1,5/s",
+		"0,500/s",
+		"1,500k/day",
+		"10.000/day",
+		"1.500k/day",
+		"1.5/s",
+		"1.0005k/s",
+		"ten/s",
+		"-1/s",
+		"1 0/s",
+		"/s",
+		"9999999999999M/s",
+		"100/fortnight",
+		"100/15",
+		"100/",
+		"100",
+		"100/3 months",
+		"100/0 days",
+		"100/1.000 days",
+		"100/999999 days",
+		"100:minute",
+		`100\m`,
+		"100//m",
 	} {
-		for _, a := range []Amount{{Rate: &typed}, {Quota: &typed}} {
-			if _, err := a.Limit(); err == nil || !strings.Contains(err.Error(), want) {
-				t.Errorf("%q: error %v, want %s", typed, err, want)
-			}
+		for field, a := range map[string]Amount{"rate": {Rate: &typed}, "quota": {Quota: &typed}} {
+			_, err := a.Limit()
+			golden.Error(t, typed+" as a "+field, err)
 		}
 	}
-	for text, want := range map[string]string{
-		"rate: 1k/month":    "a month has no fixed length: use quota: 1000/month",
-		"quota: 10,000/day": `"000/day" is not a field: a comma ends a value inside { }`,
-	} {
-		if _, err := Parse([]byte("limits: [{name: a, "+text+"}]"), Allow); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: error %v, want %s", text, err, want)
-		}
+	for _, fields := range []string{"rate: 1k/month", "quota: 10,000/day"} {
+		_, err := Parse([]byte("limits: [{name: a, "+fields+"}]"), Allow)
+		golden.Error(t, fields, err)
 	}
 }
 
@@ -227,9 +223,7 @@ func TestParseRateErrors(t *testing.T) {
 		}
 	}
 	_, _, err := ParseRate("9223372036854775808/s")
-	if want := `"9223372036854775808/s" is not a rate: the count is too large: at most 9223372036854775807`; err == nil || err.Error() != want {
-		t.Errorf("error %v, want %s", err, want)
-	}
+	golden.Error(t, "count beyond int64", err)
 	_, _, err = ParseRate(strings.Repeat("x", 1<<16))
 	if err == nil || len(err.Error()) > 300 {
 		t.Errorf("the error repeats the whole input: %.400v", err)
@@ -255,21 +249,22 @@ func TestInline(t *testing.T) {
 
 func TestInlineErrors(t *testing.T) {
 	for _, c := range []struct {
-		rate  string
-		burst *int64
-		want  string
+		name, rate string
+		burst      *int64
+		field      string
 	}{
-		{"", nil, `rate: "" is not a rate: ` + ratesAllowed},
-		{"10/x", new(int64(20)), `rate: "10/x" is not a rate: the unit "x" is unknown: ` + unitsAllowed},
-		{"0", nil, `burst: is needed with a rate of 0`},
-		{"1/s", new(int64(-1)), `burst: -1 is not a burst: expected a whole number of tokens, 0 or more`},
-		{"1/s", new(int64(math.MaxInt64)), `burst: limit cannot be represented: burst 9223372036854775807 is too large for this rate, at most 2305843009`},
-		{"9223372036854775807/s", nil, `rate: limit cannot be represented: burst 9223372036854775807 is too large for this rate, at most 2305843009`},
+		{"no rate", "", nil, "rate"},
+		{"unknown unit", "10/x", new(int64(20)), "rate"},
+		{"no burst", "0", nil, "burst"},
+		{"negative burst", "1/s", new(int64(-1)), "burst"},
+		{"huge burst", "1/s", new(int64(math.MaxInt64)), "burst"},
+		{"huge rate", "9223372036854775807/s", nil, "rate"},
 	} {
 		got, err := Inline(c.rate, c.burst)
-		if err == nil || err.Error() != c.want || got != (bucket.Limit{}) {
-			t.Errorf("Inline(%q, %v) = %v, %v, want %s", c.rate, c.burst, got, err, c.want)
+		if !strings.HasPrefix(fmt.Sprint(err), c.field+": ") || got != (bucket.Limit{}) {
+			t.Errorf("%s: %v, %v, want an error in %s", c.name, got, err, c.field)
 		}
+		golden.Error(t, c.name, err)
 	}
 	if _, err := Inline("1/s", new(int64(math.MaxInt64))); !errors.Is(err, bucket.ErrLimit) {
 		t.Errorf("error %v does not wrap ErrLimit", err)
@@ -372,36 +367,35 @@ func TestValuesAsPeopleTypeThem(t *testing.T) {
 
 func TestAmbiguousValuesNameTheCause(t *testing.T) {
 	const override = "rate: 5/s, overrides: [{key: k, burst: 0, expires: %q}]"
-	for fields, cause := range map[string]string{
-		fmt.Sprintf(override, "2127-03-01 12:00:00"):     "has no time zone",
-		fmt.Sprintf(override, "2127-03-01 12:00:00 IST"): "ambiguous time zone: expected UTC or an offset such as +01:00 in place of IST",
-		fmt.Sprintf(override, "2127-03-01 11:00 PM"):     "in place of PM",
-		fmt.Sprintf(override, "2127-02-30 12:00Z"):       "day out of range",
-		fmt.Sprintf(override, "01/03/2127"):              "is not a time",
-		"quota: 5/2 months":                              "has no fixed length",
-		"quota: 5/1 month 2 days":                        "has no fixed length",
-		"window: 5/P1M":                                  "has no fixed length",
-		"window: 5/P1MT1H":                               "has no fixed length",
-		"window: 5/P1Y":                                  "has no fixed length",
-		"rate: 5/1h 30M":                                 `"M" is ambiguous`,
+	for fields, field := range map[string]string{
+		fmt.Sprintf(override, "2127-03-01 12:00:00"):     "overrides[0].expires",
+		fmt.Sprintf(override, "2127-03-01 12:00:00 IST"): "overrides[0].expires",
+		fmt.Sprintf(override, "2127-03-01 11:00 PM"):     "overrides[0].expires",
+		fmt.Sprintf(override, "2127-02-30 12:00Z"):       "overrides[0].expires",
+		fmt.Sprintf(override, "01/03/2127"):              "overrides[0].expires",
+		"quota: 5/2 months":                              "quota",
+		"quota: 5/1 month 2 days":                        "quota",
+		"window: 5/P1M":                                  "window",
+		"window: 5/P1MT1H":                               "window",
+		"window: 5/P1Y":                                  "window",
+		"rate: 5/1h 30M":                                 "rate",
 	} {
-		if _, err := Parse([]byte("limits: [{name: a, "+fields+"}]"), Allow); err == nil || !strings.Contains(err.Error(), cause) {
-			t.Errorf("%s: %v, expected %q", fields, err, cause)
-		}
+		wantFault(t, fields, field)
 	}
 }
 
 func TestMinuteInPlaceOfMonthIsNamed(t *testing.T) {
 	for _, fields := range []string{"quota: 10000/m, keep_usage: 35d", "quota: 10000/month, keep_usage: 1m"} {
-		if w := parse(t, "limits: [{name: a, "+fields+"}]").Warnings(); len(w) != 1 || !strings.Contains(w[0].Message, "m is a minute") {
-			t.Errorf("%s: warnings %v", fields, w)
+		w := parse(t, "limits: [{name: a, "+fields+"}]").Warnings()
+		if len(w) != 1 {
+			t.Fatalf("%s: warnings %v", fields, w)
 		}
+		golden.Text(t, fields, w[0].Message)
 	}
 }
 
 // Where a time may be given in place of a duration, 18:00:00 could be either.
 func TestTimeOfDayIsNoLifetime(t *testing.T) {
-	if d, err := ParseLifetime("18:00:00"); err == nil || !strings.Contains(err.Error(), "time of day") {
-		t.Errorf("18:00:00 is %v, %v", d, err)
-	}
+	_, err := ParseLifetime("18:00:00")
+	golden.Error(t, "", err)
 }

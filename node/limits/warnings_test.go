@@ -6,26 +6,32 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 // There is a warning for each key that probably holds for nobody, or for more clients than was meant.
 func TestKeyWarning(t *testing.T) {
-	for want, keys := range map[string][]string{
-		"a space or a line end": {"10.0.0.1 ", " user", "user\n"},
-		" means ":               {"203.0.113.7/8", "2001:db8::1/32"},
-		"looks like an IP address": {"10.20.0.0/33", "203.0.113.999", "10.0.0.*", "10.0.0.", "10.0.0.1-10.0.0.9", "10.0.0.1 - 9",
+	// The keys of a group share one recorded warning.
+	for group, keys := range map[string][]string{
+		"white space":    {"10.0.0.1 ", " user", "user\n"},
+		"IPv4 host bits": {"203.0.113.7/8"},
+		"IPv6 host bits": {"2001:db8::1/32"},
+		"malformed address": {"10.20.0.0/33", "203.0.113.999", "10.0.0.*", "10.0.0.", "10.0.0.1-10.0.0.9", "10.0.0.1 - 9",
 			"2001:db8::/129", "2001:db8::1::2", "010.0.0.1", "10.0.0.5:443", "10.0.0.6, 10.0.0.7", "10.0.0.6;10.0.0.7", `10.0.0.0\8`,
 			"[2001:db8::1]", "[2001:db8::1]:443", "[::1]", "fe80::1%eth0", "10,0,0,1", "10,0,0,0/8",
 			"203.0.115/24", "10.20/16", "203.0..0/24", "203.0.115.0.0/24", "2001:db8:1/48", "2001:db8:/32"},
 		"typographic quotes":     {"“user:1”", "„user:1“", "‘user:1’", "user:1”", "«user:1»"},
 		"an invisible character": {"user\u200b:1", "\ufeffuser:1", "user:1\u2060", "us\u200der", "user\x00", "us\ter", "\u202auser"},
-		"no wildcards":           {"pro:*", "*", "*@example.com", "tenant:*:read", "user*"},
+		"wildcards":              {"pro:*", "*", "*@example.com", "tenant:*:read", "user*"},
 		"a placeholder":          {"${KEY}", "user:${ID}", "<key>", "<your key>", "user:<id>", "{{ .Key }}", "$KEY"},
 	} {
 		for _, key := range keys {
-			if doubt := KeyWarning(key); !strings.Contains(doubt, want) {
-				t.Errorf("%q %s, want %s", key, doubt, want)
+			warning := KeyWarning(key)
+			if warning == "" {
+				t.Errorf("%q has no warning", key)
 			}
+			golden.Text(t, group, warning)
 		}
 	}
 	for _, key := range []string{"10.20.0.0/16", "203.0.113.9", "203.0.113.7/32", "2001:db8::/32", "2001:db8::1", "2001:db8::1/64",
@@ -41,27 +47,30 @@ func TestKeyWarning(t *testing.T) {
 
 func TestTimeZonesWithoutEffect(t *testing.T) {
 	for text, want := range map[string]string{
-		"quota: 100/24h, timezone: Asia/Tokyo":                                        `limits[0].timezone has no effect on the quota "100/24h"`,
-		"quota: 100/7d, timezone: Asia/Tokyo":                                         `limits[0].timezone has no effect on the quota "100/168h"`,
-		"quota: 100/hour, timezone: Asia/Kolkata":                                     `limits[0].timezone has no effect`,
-		"quota: 1/day, timezone: Asia/Tokyo, overrides: [{key: k, quota: 9/12h}]":     `limits[0].overrides[0].quota "9/12h" ignores the time zone`,
+		"quota: 100/24h, timezone: Asia/Tokyo":                                        "limits[0].timezone",
+		"quota: 100/7d, timezone: Asia/Tokyo":                                         "limits[0].timezone",
+		"quota: 100/hour, timezone: Asia/Kolkata":                                     "limits[0].timezone",
+		"quota: 1/day, timezone: Asia/Tokyo, overrides: [{key: k, quota: 9/12h}]":     "limits[0].overrides[0].quota",
 		"quota: 1/1d, timezone: Asia/Tokyo, overrides: [{key: k, unlimited: true}]":   "",
 		"quota: 1/month, timezone: Asia/Tokyo, overrides: [{key: k, quota: 9/1 Day}]": "",
 		"quota: 100/24h, timezone: UTC":                                               "",
 	} {
 		got := ""
 		for _, w := range parse(t, "limits: [{name: a, "+text+"}]").Warnings() {
-			got += w.Field + " " + w.Message
+			got += w.Field
+			golden.Text(t, text, w.Message)
 		}
-		if !strings.HasPrefix(got, want) || (got == "") != (want == "") {
-			t.Errorf("%s: warnings %q, want %q", text, got, want)
+		if got != want {
+			t.Errorf("%s: warnings for %q, want %q", text, got, want)
 		}
 	}
 	// Not through a file, since only some hosts have this zone.
 	s := Spec{Amount: Amount{Quota: new("5/day"), Timezone: new("localtime")}}
-	if w := s.Warnings(nil); len(w) != 1 || !strings.Contains(w[0].Message, "time zone of each host") {
-		t.Errorf("localtime: warnings %v", w)
+	w := s.Warnings(nil)
+	if len(w) != 1 {
+		t.Fatalf("localtime: warnings %v", w)
 	}
+	golden.Text(t, "localtime", w[0].Message)
 }
 
 func TestCommandsLogWarnings(t *testing.T) {

@@ -2,13 +2,13 @@ package members
 
 import (
 	"log/slog"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/test/support/wait"
 )
 
@@ -19,9 +19,7 @@ func TestSecondBootOfAnID(t *testing.T) {
 		second := start(t, Config{ID: "a", Boot: 3, Seeds: []string{old.Gossip()}, Prober: probe{9: true}})
 		select {
 		case err := <-second.Failed():
-			if want := `id "a" is taken by a running node at 127.0.0.1:7947`; !strings.Contains(err.Error(), want) {
-				t.Errorf("ended with %q, want %q", err, want)
-			}
+			golden.Error(t, "", err)
 		case <-time.After(slow):
 			t.Fatal("the second boot was not ended")
 		}

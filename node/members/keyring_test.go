@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/test/support/wait"
 )
 
@@ -35,13 +36,15 @@ func namesOf(letters ...string) (names []string) {
 
 func TestBadKeyFiles(t *testing.T) {
 	for text, want := range map[string]string{
-		"":                                  "0 keys: expected 1 to 10",
-		"# nothing\n":                       "0 keys: expected 1 to 10",
-		keyOf("a") + "\nsecret":             "line 2: this is not a key",
-		"MTIz":                              "line 1: this is not a key",
-		strings.Repeat(keyOf("a")+"\n", 11): "11 keys: expected 1 to 10",
+		"":                                  "0 keys:",
+		"# nothing\n":                       "0 keys:",
+		keyOf("a") + "\nsecret":             "line 2:",
+		"MTIz":                              "line 1:",
+		strings.Repeat(keyOf("a")+"\n", 11): "11 keys:",
 	} {
-		if _, err := ParseKeyring([]byte(text)); err == nil || !strings.HasPrefix(err.Error(), want) || strings.Contains(err.Error(), "secret") {
+		_, err := ParseKeyring([]byte(text))
+		golden.Error(t, want, err)
+		if err == nil || !strings.HasPrefix(err.Error(), want) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%q: %v, want %s", text, err, want)
 		}
 	}
@@ -52,24 +55,23 @@ func TestKeyChanges(t *testing.T) {
 		change KeyChange
 		key    string
 		want   []string // names of the keys, if there is no error
-		err    string
+		fault  string   // labels the recorded error
 	}{
 		{InstallKey, keyOf("c"), namesOf("a", "b", "c"), ""},
-		{InstallKey, keyOf("a"), nil, "is already installed"},
-		{InstallKey, "c", nil, "this is not a key"},
+		{InstallKey, keyOf("a"), nil, "duplicate"},
+		{InstallKey, "c", nil, "malformed key"},
 		{UseKey, keyOf("b"), namesOf("b", "a"), ""},
 		{UseKey, namesOf("b")[0], namesOf("b", "a"), ""},
-		{UseKey, keyOf("c"), nil, "there is no such key"},
+		{UseKey, keyOf("c"), nil, "unknown key"},
 		{RemoveKey, namesOf("b")[0], namesOf("a"), ""},
-		{RemoveKey, namesOf("a")[0], nil, "is in use"},
-		{"drop", namesOf("b")[0], nil, "is not a keyring operation: expected install, use or remove"},
+		{RemoveKey, namesOf("a")[0], nil, "primary key"},
+		{"drop", namesOf("b")[0], nil, "unknown operation"},
 	} {
 		k := ringOf(t, "a", "b")
 		err := k.edit("node-1", func(keys [][]byte) ([][]byte, error) { return applyKeyChange(keys, c.change, c.key) })
-		if c.err != "" {
-			if c.want = namesOf("a", "b"); err == nil || !strings.Contains(err.Error(), c.err) {
-				t.Errorf("%s %s: %v, want %s", c.change, c.key, err, c.err)
-			}
+		if c.fault != "" {
+			c.want = namesOf("a", "b")
+			golden.Error(t, c.fault, err)
 		} else if err != nil {
 			t.Errorf("%s %s: %v", c.change, c.key, err)
 		}

@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/testseed"
 	"github.com/tokenring/tokenring/test/support/wait"
@@ -220,14 +221,19 @@ func TestVersionsAreNamedByRelease(t *testing.T) {
 	old := meta{MinProtocol: 3, MaxProtocol: 4}
 	current := meta{MinProtocol: 5, MaxProtocol: 6}
 	future := meta{MinProtocol: 99, MaxProtocol: 99}
-	for want, refusal := range map[string]*RefusedError{
-		"it runs v0.2.0, but this node requires v0.3.0 or later: upgrade that node":                          current.checkCompatible(old),
-		"it requires v0.3.0 or later, but this node runs v0.2.0: upgrade this node":                          old.checkCompatible(current),
-		"it requires a release with peer protocol 99 or later, but this node runs v0.4.0: upgrade this node": current.checkCompatible(future),
+	for _, c := range []struct {
+		name         string
+		refusal      *RefusedError
+		theirs, ours string
+	}{
+		{"older peer", current.checkCompatible(old), "v0.2.0", "v0.3.0"},
+		{"newer peer", old.checkCompatible(current), "v0.3.0", "v0.2.0"},
+		{"unknown release", current.checkCompatible(future), "99", "v0.4.0"},
 	} {
-		if refusal == nil || refusal.Reason != want {
-			t.Errorf("refused with %v, want %q", refusal, want)
+		if c.refusal == nil || !strings.Contains(c.refusal.Reason, c.theirs) || !strings.Contains(c.refusal.Reason, c.ours) {
+			t.Fatalf("%s: refused with %v, want %s and %s named", c.name, c.refusal, c.theirs, c.ours)
 		}
+		golden.Text(t, c.name, c.refusal.Reason)
 	}
 }
 
@@ -235,11 +241,10 @@ func TestRefusals(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		with Config
-		want string
 	}{
-		{"another cluster", Config{ID: "b", Cluster: "other"}, `its --cluster is "test", this node's is "other"`},
-		{"another placement", Config{ID: "b", Fingerprint: 7}, "it assigns keys to nodes differently"},
-		{"placement by slot", Config{ID: "b", BySlot: true}, "its --resp-placement is hash, this node's is slot"},
+		{"another cluster", Config{ID: "b", Cluster: "other"}},
+		{"another placement", Config{ID: "b", Fingerprint: 7}},
+		{"placement by slot", Config{ID: "b", BySlot: true}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			a := start(t, Config{ID: "a"})
@@ -247,9 +252,10 @@ func TestRefusals(t *testing.T) {
 			b := start(t, c.with)
 			select {
 			case err := <-b.Failed():
-				if _, ok := errors.AsType[*RefusedError](err); !ok || !strings.Contains(err.Error(), c.want) {
-					t.Errorf("refused with %q, want a RefusedError with %q", err, c.want)
+				if _, ok := errors.AsType[*RefusedError](err); !ok {
+					t.Errorf("refused with %q, want a RefusedError", err)
 				}
+				golden.Error(t, "", err)
 			case <-time.After(slow):
 				t.Fatal("the node was not refused")
 			}

@@ -174,12 +174,12 @@ func TestWhoBelongs(t *testing.T) {
 	}{
 		{"too old to tell", Resident{ID: "x"}, ""},
 		{"started without seeds", Resident{ID: "x", Origin: &Origin{Founder: true}}, ""},
-		{"looking", Resident{ID: "x", Origin: &Origin{Seeds: []uint64{7}, Looking: time.Second}}, "has not joined its cluster"},
+		{"looking", Resident{ID: "x", Origin: &Origin{Seeds: []uint64{7}, Looking: time.Second}}, errStillDiscovering.Error()},
 		{"has found nobody", Resident{ID: "x", Origin: &Origin{Seeds: []uint64{7}, Looking: 3 * time.Second}}, `node "x" of another cluster`},
 		{"a seed of ours", Resident{ID: "x", Origin: &Origin{Seeds: []uint64{7, hashAddr("10.0.0.2:7946")}}}, ""},
 		{"its own address as a seed", Resident{ID: "x", Origin: &Origin{Seeds: []uint64{7, hashAddr(addr)}}}, `node "x" of another cluster`},
 		{"other seeds", Resident{ID: "x", Origin: &Origin{Seeds: []uint64{7}}}, `node "x" of another cluster`},
-		{"seeds that DNS does not know", Resident{ID: "x", Origin: &Origin{}}, "has not joined its cluster"},
+		{"seeds that DNS does not know", Resident{ID: "x", Origin: &Origin{}}, errStillDiscovering.Error()},
 	} {
 		err := c.who.checkSameCluster(addr, ours)
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {

@@ -10,6 +10,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
+
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 func TestOneLineForEachPeerAndKind(t *testing.T) {
@@ -34,9 +36,11 @@ func TestAdviceCoversEncryption(t *testing.T) {
 	var out bytes.Buffer
 	l := New(prometheus.NewPedanticRegistry(), slog.New(slog.NewTextHandler(&out, nil)))
 	l.Add("192.0.2.1:1", Gossip, errors.New("x"))
-	if !strings.Contains(out.String(), "expected while you turn encryption on or off") {
-		t.Errorf("the log is %s", &out)
+	_, record, logged := strings.Cut(out.String(), " level=")
+	if !logged {
+		t.Fatal("nothing is logged")
 	}
+	golden.Text(t, "", record)
 }
 
 // A sender that forges many addresses fills neither the memory nor the log.

@@ -17,6 +17,7 @@ import (
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/ring"
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 // A clocked recorder reads the metrics of a real node, and its time is that of the test.
@@ -211,8 +212,5 @@ func TestEvents(t *testing.T) {
 }
 
 func TestBrokenLinkWithoutAnAddress(t *testing.T) {
-	got := BrokenLink{From: "a", To: "b", Port: "gossip"}.String()
-	if want := "the link from a to the gossip port of b is broken: no member can relay it"; got != want {
-		t.Errorf("got %q, want %q", got, want)
-	}
+	golden.Text(t, "", BrokenLink{From: "a", To: "b", Port: "gossip"}.String())
 }

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 const billedLimits = `limits: [{name: api, quota: 9/day, keep_usage: 1d}]`
@@ -34,22 +36,22 @@ func TestOnlyClustersAdviseOfData(t *testing.T) {
 func TestRemediesWarnOfNodesThatMayStillRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newTestCluster(t, billedLimits, 0).lister(1)
-		const warning = "may still be running behind a network fault"
 		for _, c := range []struct {
-			gap    Interval
-			advice string
-			warns  bool
+			name  string
+			gap   Interval
+			warns bool
 		}{
-			{Interval{Reason: Silent}, "make sure that it has stopped", true},
-			{Interval{Reason: Lost}, "make sure that it has stopped", true},
-			{Interval{Reason: Lost, To: time.Now().UnixNano() + 1}, "its latest --data", false},
-			{Interval{Reason: Pending}, "accept that node's gap", false},
-			{Interval{Reason: Isolated}, "on another node", false},
+			{"silent", Interval{Reason: Silent}, true},
+			{"lost", Interval{Reason: Lost}, true},
+			{"lost, with an end", Interval{Reason: Lost, To: time.Now().UnixNano() + 1}, false},
+			{"pending", Interval{Reason: Pending}, false},
+			{"isolated", Interval{Reason: Isolated}, false},
 		} {
 			c.gap.ID = "1"
 			l.config.Gaps = func(context.Context, Scope) []Interval { return []Interval{c.gap} }
 			remedy := l.OpenGaps(t.Context(), false)[0].Remedy
-			if !strings.Contains(remedy, c.advice) || strings.Contains(remedy, warning) != c.warns {
+			golden.Text(t, c.name, remedy)
+			if strings.Contains(remedy, mayStillRun) != c.warns {
 				t.Errorf("the remedy for %+v is %q", c.gap, remedy)
 			}
 		}
