@@ -18,6 +18,7 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/request"
 )
@@ -97,6 +98,18 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
+// refusalOf returns the message with which package request refuses a trusted caller. Its own tests record the wording.
+func refusalOf(r request.Request) string {
+	_, err := r.Append(nil, identity.Client{Trusted: true})
+	return err.Error()
+}
+
+// denialOf is refusalOf for an untrusted caller.
+func denialOf(r request.Request, addr string) string {
+	_, err := r.Append(nil, identity.Client{Addr: netip.MustParseAddr(addr)})
+	return err.Error()
+}
+
 // wrong are invalid checks with their errors. They come from a trusted caller on loopback, or from a
 // stranger, which is not trusted.
 var wrong = []struct {
@@ -106,26 +119,26 @@ var wrong = []struct {
 	code     string
 	message  string
 }{
-	{&tokenringv1.CheckRequest{Limit: "apo"}, false, codes.NotFound, "unknown_limit", `limit "apo" is not defined`},
+	{&tokenringv1.CheckRequest{Limit: "apo"}, false, codes.NotFound, "unknown_limit", (&node.UnknownLimitError{Name: "apo"}).Error()},
 	{&tokenringv1.CheckRequest{Limit: "a b"}, false, codes.InvalidArgument, "invalid_argument",
-		`limit: "a b" is not a name: expected up to 64 letters, digits, dots, underscores and hyphens, the first a letter or digit`},
+		refusalOf(request.Request{Limit: "a b"})},
 	{&tokenringv1.CheckRequest{Key: new("")}, false, codes.InvalidArgument, "invalid_argument",
-		"key: is empty: expected 1 to 1024 bytes, or no key at all for the client's IP address"},
+		refusalOf(request.Request{Key: new("")})},
 	{&tokenringv1.CheckRequest{Key: new(strings.Repeat("k", 1025))}, false, codes.InvalidArgument, "invalid_argument",
-		"key: has 1025 bytes: expected at most 1024"},
+		refusalOf(request.Request{Key: new(strings.Repeat("k", 1025))})},
 	{&tokenringv1.CheckRequest{Cost: new(int64(1e9 + 1))}, false, codes.InvalidArgument, "invalid_argument",
-		"cost: 1000000001 is out of range: expected a whole number from -1000000000 to 1000000000"},
+		refusalOf(request.Request{Cost: new(int64(1e9 + 1))})},
 	{&tokenringv1.CheckRequest{Limit: "api", Rate: "1/s"}, false, codes.InvalidArgument, "invalid_argument",
-		"limit and rate exclude each other: expected the name of a limit or an inline limit"},
+		refusalOf(request.Request{Limit: "api", Rate: new("1/s")})},
 	{&tokenringv1.CheckRequest{Burst: new(int64(1))}, false, codes.InvalidArgument, "invalid_argument",
-		"burst needs an inline rate: a named limit has its own burst"},
-	{&tokenringv1.CheckRequest{Rate: "0"}, false, codes.InvalidArgument, "invalid_argument", "burst: is needed with a rate of 0"},
+		refusalOf(request.Request{Burst: new(int64(1))})},
+	{&tokenringv1.CheckRequest{Rate: "0"}, false, codes.InvalidArgument, "invalid_argument", refusalOf(request.Request{Rate: new("0")})},
 	{&tokenringv1.CheckRequest{Key: new("k")}, true, codes.PermissionDenied, "permission_denied",
-		"only trusted callers may send a key: 203.0.113.9 is not in --trusted-callers, and --trust-client-id is off"},
+		denialOf(request.Request{Key: new("k")}, "203.0.113.9")},
 	{&tokenringv1.CheckRequest{Rate: "1/s"}, true, codes.PermissionDenied, "permission_denied",
-		"only trusted callers may send an inline limit: 203.0.113.9 is not in --trusted-callers, and --trust-client-id is off"},
+		denialOf(request.Request{Rate: new("1/s")}, "203.0.113.9")},
 	{&tokenringv1.CheckRequest{Cost: new(int64(-1))}, true, codes.PermissionDenied, "permission_denied",
-		"only trusted callers may send a negative cost: 203.0.113.9 is not in --trusted-callers, and --trust-client-id is off"},
+		denialOf(request.Request{Cost: new(int64(-1))}, "203.0.113.9")},
 }
 
 func TestErrors(t *testing.T) {
@@ -189,8 +202,8 @@ var unreadable = []struct {
 }{
 	{"half a message", encoded([]byte("\x12\x05k")), codes.InvalidArgument, "decode message"},
 	{"no message", []byte("\xff\xff\xff"), codes.InvalidArgument, "decode message"},
-	{"1001 checks", slices.Repeat(encoded(nil), 1001), codes.InvalidArgument, "too many checks: expected at most 1000"},
-	{"very many checks", slices.Repeat(encoded(nil), maxMessage/2), codes.InvalidArgument, "too many checks: expected at most 1000"},
+	{"1001 checks", slices.Repeat(encoded(nil), 1001), codes.InvalidArgument, "1000"},
+	{"very many checks", slices.Repeat(encoded(nil), maxMessage/2), codes.InvalidArgument, "1000"},
 	{"long broken batch", append(slices.Repeat(encoded(nil), 1000), "\x0a\x05abc"...), codes.InvalidArgument, "decode message"},
 	{"too long", encoded(slices.Concat([]byte("\x12\xff\xff\x3f"), make([]byte, 1<<20-1))), codes.ResourceExhausted, "larger than max"},
 }
@@ -205,7 +218,7 @@ func TestTextThatIsNone(t *testing.T) {
 	if err := conn.Invoke(within(t), tokenringv1.RateLimitService_CheckBatch_FullMethodName, m, got); err != nil {
 		t.Fatal(err)
 	}
-	if len(got.Results) != 3 || got.Results[0].GetError().GetMessage() != "key: is not valid UTF-8" ||
+	if len(got.Results) != 3 || got.Results[0].GetError().GetMessage() != refusalOf(request.Request{Key: new("\xff")}) ||
 		got.Results[1].GetError().GetCode() != string(request.InvalidArgument) || !got.Results[2].GetAllowed() {
 		t.Errorf("%v, want two errors and an answer", got)
 	}
@@ -221,6 +234,9 @@ func TestUnreadable(t *testing.T) {
 		err := conn.Invoke(within(t), tokenringv1.RateLimitService_CheckBatch_FullMethodName, m, new(tokenringv1.CheckBatchResponse))
 		if s := status.Convert(err); s.Code() != c.status || !strings.Contains(s.Message(), c.message) {
 			t.Errorf("%s: %v, want %v with %q", c.name, err, c.status, c.message)
+		}
+		if strings.HasSuffix(c.name, " checks") { // the other messages quote libraries, and vary between builds
+			golden.Text(t, "too many checks", status.Convert(err).Message())
 		}
 	}
 	if asked := l.asked(); len(asked) > 0 {

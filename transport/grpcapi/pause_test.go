@@ -2,9 +2,11 @@ package grpcapi
 
 import (
 	"context"
-	"strings"
 	"testing"
 	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/tokenring/tokenring/node"
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
@@ -58,15 +60,16 @@ func TestPauseRefusals(t *testing.T) {
 	for _, test := range []struct {
 		calls       tokenringv1.RateLimitServiceClient
 		pause, cost int64
+		code        codes.Code
 		message     string
 	}{
-		{tokenringv1.NewRateLimitServiceClient(trusted), -1, 0, "InvalidArgument desc = pause_ms: -1 is negative"},
-		{tokenringv1.NewRateLimitServiceClient(trusted), 1, 1, "InvalidArgument desc = pause_ms: a pause takes nothing"},
-		{tokenringv1.NewRateLimitServiceClient(untrusted), 1, 0, "PermissionDenied desc = only trusted callers may send pause_ms"},
+		{tokenringv1.NewRateLimitServiceClient(trusted), -1, 0, codes.InvalidArgument, refusalOf(request.Request{PauseMS: new(int64(-1))})},
+		{tokenringv1.NewRateLimitServiceClient(trusted), 1, 1, codes.InvalidArgument, refusalOf(request.Request{PauseMS: new(int64(1)), Cost: new(int64(1))})},
+		{tokenringv1.NewRateLimitServiceClient(untrusted), 1, 0, codes.PermissionDenied, denialOf(request.Request{PauseMS: new(int64(1))}, "127.0.0.1")},
 	} {
 		_, err := test.calls.Check(within(t), &tokenringv1.CheckRequest{Limit: "tokens", PauseMs: &test.pause, Cost: &test.cost})
-		if err == nil || !strings.Contains(err.Error(), test.message) {
-			t.Errorf("%v, expected %q", err, test.message)
+		if s := status.Convert(err); s.Code() != test.code || s.Message() != test.message {
+			t.Errorf("%v, expected %v: %s", err, test.code, test.message)
 		}
 	}
 }

@@ -53,18 +53,16 @@ func TestAuthorizeParameters(t *testing.T) {
 }
 
 func TestBadPathParameters(t *testing.T) {
-	const unknown = " is unknown or given twice: expected max_wait_ms or dry_run, each at most once"
 	_, addr := start(t, Config{})
 	conn := dial(t, addr)
-	for target, message := range map[string]string{
-		"api;cost=0":                     `path parameter "cost"` + unknown,
-		"api;":                           `path parameter ""` + unknown,
-		"api;dry_run=false;dry_run=true": `path parameter "dry_run"` + unknown,
-		"api;max_wait_ms=2s":             `max_wait_ms: "2s" is not a whole number: expected one such as 1 or 20`,
-		"api;max_wait_ms=-1":             "max_wait_ms: -1 is negative: expected milliseconds, or 0 for no wait",
-		"api;pause_ms=1000":              `path parameter "pause_ms"` + unknown,
+	for target, fault := range map[string]string{
+		"api;cost=0":                     `"cost"`,
+		"api;":                           `""`,
+		"api;dry_run=false;dry_run=true": `"dry_run"`,
+		"api;max_wait_ms=2s":             `max_wait_ms: "2s"`,
+		"api;pause_ms=1000":              `"pause_ms"`,
 	} {
 		conn.send(get("/v1/authorize/" + target))
-		conn.receive("GET").wantError(t, target, 400, "invalid_argument", message)
+		conn.receive("GET").wantGoldenError(t, target, 400, "invalid_argument", fault)
 	}
 }

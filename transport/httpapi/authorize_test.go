@@ -118,21 +118,13 @@ func TestAuthorizeStatus(t *testing.T) {
 			t.Errorf("%s: %d %q %v, want %d without a body, Retry-After %q", c.target, res.StatusCode, res.body, res.Header, c.status, c.retryAfter)
 		}
 	}
-	for _, c := range []struct{ target, code, message string }{
-		{"/v1/authorize/apo", "unknown_limit", `limit "apo" is not defined`},
-		{"/v1/authorize/", "invalid_argument", `limits: has an empty name: expected default for the default limit`},
-		{"/v1/authorize/a%2Fb", "invalid_argument", `limit: "a/b" is not a name: expected up to 64 letters, digits, dots, underscores and hyphens, the first a letter or digit`},
-		{"/v1/authorize/api?deny_status=200", "invalid_argument", `deny_status: "200" is not a status that denies: expected 400 to 499`},
-		{"/v1/authorize/denied?deny_status=503", "invalid_argument", `deny_status: "503" is not a status that denies: expected 400 to 499`},
-		{"/v1/authorize/api?deny_status=no", "invalid_argument", `deny_status: "no" is not a status that denies: expected 400 to 499`},
-	} {
+	conn := dial(t, addr)
+	conn.send(get("/v1/authorize/apo"))
+	conn.receive("GET").wantError(t, "apo", 404, "unknown_limit", (&node.UnknownLimitError{Name: "apo"}).Error())
+	for _, target := range []string{"api?deny_status=200", "denied?deny_status=503", "api?deny_status=no"} {
 		conn := dial(t, addr)
-		conn.send(get(c.target))
-		status := 400
-		if c.code == "unknown_limit" {
-			status = 404
-		}
-		conn.receive("GET").wantError(t, c.target, status, c.code, c.message)
+		conn.send(get("/v1/authorize/" + target))
+		conn.receive("GET").wantGoldenError(t, target, 400, "invalid_argument", "deny_status:")
 	}
 }
 

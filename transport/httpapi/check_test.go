@@ -9,12 +9,15 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/test/support/golden"
+	"github.com/tokenring/tokenring/transport/request"
 )
 
 // Each field of a check is read from the query of a GET and from the body of a POST.
@@ -73,6 +76,7 @@ func TestCheckFields(t *testing.T) {
 
 func TestSeveralLimits(t *testing.T) {
 	both := []node.Check{{Limit: "a", Key: "k", Cost: 2, Joint: true, Itemized: true}, {Limit: "b", Key: "k", Cost: 2, Itemized: true}}
+	inOrder := strconv.Quote(refusalOf(request.Request{Limits: []string{"a", "a"}})) + `}},{"allowed":true,"limit":"c"`
 	for _, c := range []struct {
 		name, raw string
 		want      []node.Check
@@ -93,7 +97,7 @@ func TestSeveralLimits(t *testing.T) {
 		if got := l.checks(); res.StatusCode != 200 || !slices.Equal(got, c.want) {
 			t.Errorf("%s: %d, asked %+v, want %+v", c.name, res.StatusCode, got, c.want)
 		}
-		if c.name == "in a batch" && (strings.Count(res.body, `"allowed":true`) != 4 || !strings.Contains(res.body, `"limits: \"a\" is named twice for one key"}},{"allowed":true,"limit":"c"`)) {
+		if c.name == "in a batch" && (strings.Count(res.body, `"allowed":true`) != 4 || !strings.Contains(res.body, inOrder)) {
 			t.Errorf("results are not in order: %s", res.body)
 		}
 	}
@@ -258,18 +262,27 @@ func TestBatch(t *testing.T) {
 	conn.send(post("/v1/checks", `{"checks":[{"limit":"api","key":"a"},{"key":""},{"limit":"denied","key":"b"},
 		{"limit":"apo"},{"cost":1.5},{"limit":7},7,{"key":"a","key":"b"},{"limit":"lost","cost":0},{"cost":2000000000}]}`))
 	res := conn.receive("POST")
-	const whole = `\" is not a whole number: expected one such as 1 or 20"}}`
+	failed := func(code, message string) string {
+		return fmt.Sprintf(`{"error":{"code":%q,"message":%q}}`, code, message)
+	}
+	// A malformed check gets the same error as it would alone.
+	malformed := func(check, fault string) string {
+		conn.send(post("/v1/check", check))
+		single := conn.receive("POST")
+		single.wantGoldenError(t, check, 400, "invalid_argument", fault)
+		return strings.TrimSpace(single.body)
+	}
 	want := `{"results":[` + strings.Join([]string{
 		`{"allowed":true,"limit":"api","key":"a","burst":20,"remaining":19,"retry_after_ms":0,"reset_after_ms":600,"degraded":false,"node":"node-2"}`,
-		`{"error":{"code":"invalid_argument","message":"key: is empty: expected 1 to 1024 bytes, or no key at all for the client's IP address"}}`,
+		failed("invalid_argument", refusalOf(request.Request{Key: new("")})),
 		`{"allowed":false,"limit":"denied","key":"b","burst":20,"remaining":0,"retry_after_ms":1001,"reset_after_ms":12000,"degraded":false,"node":"node-2"}`,
-		`{"error":{"code":"unknown_limit","message":"limit \"apo\" is not defined"}}`,
-		`{"error":{"code":"invalid_argument","message":"cost: \"1.5` + whole,
-		`{"error":{"code":"invalid_argument","message":"limit: expected a string, not a number"}}`,
-		`{"error":{"code":"invalid_argument","message":"expected an object, not a number"}}`,
-		`{"error":{"code":"invalid_argument","message":"field key is given twice"}}`,
+		failed("unknown_limit", (&node.UnknownLimitError{Name: "apo"}).Error()),
+		malformed(`{"cost":1.5}`, "cost:"),
+		malformed(`{"limit":7}`, "limit:"),
+		malformed(`7`, "number"),
+		malformed(`{"key":"a","key":"b"}`, "key"),
 		`{"allowed":true,"limit":"lost","key":"127.0.0.1","burst":20,"remaining":0,"retry_after_ms":0,"reset_after_ms":0,"degraded":true,"node":"node-2"}`,
-		`{"error":{"code":"invalid_argument","message":"cost: 2000000000 is out of range: expected a whole number from -1000000000 to 1000000000"}}`,
+		failed("invalid_argument", refusalOf(request.Request{Cost: new(int64(2000000000))})),
 	}, ",") + "]}\n"
 	if res.StatusCode != 200 || res.body != want {
 		t.Errorf("%d\n%s\nwant\n%s", res.StatusCode, res.body, want)
@@ -385,8 +398,10 @@ func TestLimitWithoutAName(t *testing.T) {
 		if err := s.Close(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if n := strings.Count(log.String(), "names a limit that is empty"); n != 1 {
+		if n := strings.Count(log.String(), " peer="); n != 1 {
 			t.Errorf("%s %s: said %d times, want once: %s", c.method, c.target, n, &log)
 		}
+		_, message, _ := strings.Cut(log.String(), " msg=")
+		golden.Text(t, "", message)
 	}
 }

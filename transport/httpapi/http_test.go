@@ -3,6 +3,8 @@ package httpapi
 import (
 	"bufio"
 	"context"
+	"encoding/json"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -16,7 +18,9 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/request"
 )
 
 // A limiter chooses its answer by the name of the limit, and keeps the checks that it was asked.
@@ -190,11 +194,35 @@ func raw(method, target, body string, headers ...string) string {
 	return b.String() + "\r\n" + body
 }
 
+// refusalOf returns the message with which package request refuses a trusted caller. Its own tests record the wording.
+func refusalOf(r request.Request) string {
+	_, err := r.Append(nil, identity.Client{Trusted: true})
+	return err.Error()
+}
+
+// denialOf is refusalOf for an untrusted caller.
+func denialOf(r request.Request, addr string) string {
+	_, err := r.Append(nil, identity.Client{Addr: netip.MustParseAddr(addr)})
+	return err.Error()
+}
+
+// wantGoldenError is wantError for a message in the golden file, which must name the field, value or offset at fault.
+func (a answer) wantGoldenError(t *testing.T, name string, status int, code, fault string) {
+	t.Helper()
+	name = fmt.Sprintf("%.80s", name)
+	var body struct{ Error struct{ Message string } }
+	if err := json.Unmarshal([]byte(a.body), &body); err != nil || !strings.Contains(body.Error.Message, fault) {
+		t.Errorf("%s: %s, want an error with %s", name, a.body, fault)
+	}
+	a.wantError(t, name, status, code, body.Error.Message)
+	golden.Text(t, name, body.Error.Message)
+}
+
 // wantError compares a reply with an error.
 func (a answer) wantError(t *testing.T, name string, status int, code, message string) {
 	t.Helper()
 	want := `{"error":{"code":"` + code + `","message":` + strconv.Quote(message)
-	if isUnknownPath := strings.HasPrefix(message, `there is no "`); isUnknownPath {
+	if code == "not_found" {
 		want += `,"reason":"unknown_client_path"`
 	}
 	want += "}}\n"

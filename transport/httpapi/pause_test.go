@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/tokenring/tokenring/transport/request"
 )
 
 // expectBody is bubble.expect for a request that is not delayed, and whose response has to contain a text.
@@ -64,11 +66,11 @@ func TestPauseFields(t *testing.T) {
 
 		{get("/v1/check?limits=requests,images&pause_ms=1000"), 400, "cannot be paused", false},
 		{get("/v1/check?limits=tokens,nobody&pause_ms=1000"), 404, "nobody", false},
-		{get("/v1/check?limit=tokens&pause_ms=30s"), 400, "is not a whole number", false},
+		{get("/v1/check?limit=tokens&pause_ms=30s"), 400, `pause_ms: \"30s\"`, false},
 		{get("/v1/check?limit=tokens&pause_ms=1&pause_ms=2"), 400, "given twice", false},
-		{get("/v1/check?limit=tokens&pause_ms=1000&cost=1"), 400, "a pause takes nothing", false},
+		{get("/v1/check?limit=tokens&pause_ms=1000&cost=1"), 400, refusalOf(request.Request{PauseMS: new(int64(1000)), Cost: new(int64(1))}), false},
 		{post("/v1/check", `{"limit":"tokens","pause_ms":"1000"}`), 400, "pause_ms: expected a whole number", false},
-		{post("/v1/check", `{"limit":"tokens","pause_ms":-1}`), 400, "is negative", false},
+		{post("/v1/check", `{"limit":"tokens","pause_ms":-1}`), 400, refusalOf(request.Request{PauseMS: new(int64(-1))}), false},
 	} {
 		inBubble(t, vendorLimits, Config{}, func(t *testing.T, b *bubble) {
 			b.expectBody(c.raw, c.status, c.part)

@@ -7,7 +7,9 @@ import (
 	"testing"
 
 	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/request"
 )
 
 const saas = `limits:
@@ -85,26 +87,34 @@ func TestPeriodAndLeaseOfSeveralLimits(t *testing.T) {
 
 func TestBadPlansAndCosts(t *testing.T) {
 	url := alone(t, saas) + "/v1/check"
-	for _, c := range []struct{ query, body, message string }{
-		{"", `{"plan":7}`, "plan: expected a string, not a number"},
-		{"", `{"anchor_day":"17"}`, "anchor_day: expected a whole number, not a string"},
-		{"", `{"limits":["tokens"],"costs":1}`, "costs: expected a list of whole numbers, not a number"},
-		{"", `{"limits":["tokens"],"costs":[null]}`, "costs: expected a whole number, not null"},
-		{"", `{"limits":["tokens"],"costs":[1.5]}`, `costs: \"1.5\" is not a whole number`},
-		{"", `{"limits":["tokens"],"costs":[]}`, "costs: expected one cost for each"},
-		{"", `{"limits":["tokens"],"costs":[` + strings.Repeat("1,", 99) + `1]}`, "costs: expected one cost for each"},
-		{"?limits=tokens,requests&costs=1,", "", `costs: \"\" is not a whole number`},
-		{"?limit=tokens&plan=%ff", "", "plan: "},
-		{"?limit=tokens&plan=a&plan=pro", "", "parameter plan is given twice"},
-		{"?limit=tokens&anchor_day=17", "", "anchor_day: "},
-		{"?limits=tokens,requests&anchor_day=17", "", "anchor_day: "},
+	miscounted := refusalOf(request.Request{Limits: []string{"tokens"}, Costs: []int64{}})
+	for _, c := range []struct {
+		query, body, prefix string
+		recorded            bool // the message is this package's own
+	}{
+		{"", `{"plan":7}`, "plan: ", true},
+		{"", `{"anchor_day":"17"}`, "anchor_day: ", true},
+		{"", `{"limits":["tokens"],"costs":1}`, "costs: ", true},
+		{"", `{"limits":["tokens"],"costs":[null]}`, "costs: ", true},
+		{"", `{"limits":["tokens"],"costs":[1.5]}`, `costs: \"1.5\"`, true},
+		{"", `{"limits":["tokens"],"costs":[]}`, miscounted, false},
+		{"", `{"limits":["tokens"],"costs":[` + strings.Repeat("1,", 99) + `1]}`, miscounted, false},
+		{"?limits=tokens,requests&costs=1,", "", `costs: \"\"`, true},
+		{"?limit=tokens&plan=%ff", "", "plan: ", false},
+		{"?limit=tokens&plan=a&plan=pro", "", "parameter plan", true},
+		{"?limit=tokens&anchor_day=17", "", "anchor_day: ", false},
+		{"?limits=tokens,requests&anchor_day=17", "", "anchor_day: ", false},
 	} {
 		method := "POST"
 		if c.body == "" {
 			method = "GET"
 		}
-		if res, body := ask(t, method, url+c.query, c.body); res.StatusCode != 400 || !strings.Contains(body, `"invalid_argument","message":"`+c.message) {
-			t.Errorf("%s%s: %d %s, expected 400 %s", c.query, c.body, res.StatusCode, body, c.message)
+		res, body := ask(t, method, url+c.query, c.body)
+		if res.StatusCode != 400 || !strings.Contains(body, `"invalid_argument","message":"`+c.prefix) {
+			t.Errorf("%s%s: %d %s, expected 400 %s", c.query, c.body, res.StatusCode, body, c.prefix)
+		}
+		if c.recorded {
+			golden.Text(t, c.query+c.body, body)
 		}
 	}
 	if got := decide(t, "GET", url+"?limits=tokens,requests&cost=0", "").Results; got[0].Used != 0 || got[1].Remaining != 5 {

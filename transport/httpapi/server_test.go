@@ -123,7 +123,7 @@ func TestSlowClient(t *testing.T) {
 	} {
 		conn := dial(t, addr)
 		conn.send(sent)
-		conn.receive("POST").wantError(t, name, 408, "invalid_argument", "the request did not arrive within 50ms")
+		conn.receive("POST").wantGoldenError(t, name, 408, "invalid_argument", "50ms")
 		conn.ended()
 	}
 }
@@ -144,7 +144,7 @@ func TestPanic(t *testing.T) {
 	conn := dial(t, addr)
 	conn.send(get("/v1/check"))
 	res := conn.receive("GET")
-	res.wantError(t, "panic", 500, "internal", "internal error: see the log of the node")
+	res.wantGoldenError(t, "panic", 500, "internal", "")
 	conn.ended()
 	conn = dial(t, addr)
 	conn.send(get("/healthz"))

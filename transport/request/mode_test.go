@@ -3,7 +3,6 @@ package request
 import (
 	"math"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -45,34 +44,36 @@ func TestInlineWindowNeedsTrust(t *testing.T) {
 func TestModeErrors(t *testing.T) {
 	one, minusOne, two, window := new(int64(1)), new(int64(-1)), []string{"a", "b"}, new("5/15m")
 	for _, c := range []struct {
-		req    Request
-		prefix string
+		req   Request
+		fault string
 	}{
-		{Request{MaxWaitMS: minusOne}, "max_wait_ms: -1 is negative"},
-		{Request{MaxWaitMS: minusOne, Limits: two}, "max_wait_ms: -1 is negative"},
-		{Request{MaxWaitMS: one, Rate: new("1/s")}, "max_wait_ms: an inline limit has no reservations"},
-		{Request{PauseMS: new(int64(-1)), Limits: two}, "pause_ms: -1 is negative"},
-		{Request{PauseMS: one, Rate: new("1/s")}, "pause_ms: an inline limit cannot be paused"},
-		{Request{PauseMS: one, Cost: one}, "pause_ms: a pause takes nothing"},
-		{Request{PauseMS: one, Limits: two, Costs: []int64{0, 1}}, "pause_ms: a pause takes nothing"},
-		{Request{PauseMS: one, MaxWaitMS: one}, "pause_ms: a pause takes nothing"},
-		{Request{PauseMS: one, Charge: true}, "pause_ms: a pause takes nothing"},
-		{Request{PauseMS: one, DryRun: true}, "pause_ms: a pause takes nothing"},
-		{Request{MaxWaitMS: one, Charge: true}, "max_wait_ms: a charge or a refund never waits"},
-		{Request{MaxWaitMS: one, Cost: minusOne}, "max_wait_ms: a charge or a refund never waits"},
-		{Request{DryRun: true, Charge: true}, "dry_run: a charge or a refund always applies"},
-		{Request{DryRun: true, Cost: minusOne}, "dry_run: a charge or a refund always applies"},
-		{Request{DryRun: true, Limits: two, Costs: []int64{0, -1}}, "dry_run: a charge or a refund always applies"},
-		{Request{DryRun: true, Limits: two, Costs: []int64{0, 1}, Charge: true}, "dry_run: a charge or a refund always applies"},
-		{Request{Window: window, Limit: "a"}, "limit excludes window"},
-		{Request{Window: window, Limits: two}, "limits excludes"},
-		{Request{Window: window, Rate: new("1/s")}, "window: cannot be combined with rate"},
-		{Request{Window: window, Burst: one}, "window: cannot be combined with burst"},
-		{Request{Window: window, Plan: "pro"}, "plan: an inline limit has no plans"},
-		{Request{Window: new("1001/m")}, "window: "},
+		{Request{MaxWaitMS: minusOne}, "max_wait_ms: -1"},
+		{Request{MaxWaitMS: minusOne, Limits: two}, "max_wait_ms: -1"},
+		{Request{MaxWaitMS: one, Rate: new("1/s")}, "max_wait_ms:"},
+		{Request{PauseMS: new(int64(-1)), Limits: two}, "pause_ms: -1"},
+		{Request{PauseMS: one, Rate: new("1/s")}, "pause_ms:"},
+		{Request{PauseMS: one, Cost: one}, "pause_ms:"},
+		{Request{PauseMS: one, Limits: two, Costs: []int64{0, 1}}, "pause_ms:"},
+		{Request{PauseMS: one, MaxWaitMS: one}, "pause_ms:"},
+		{Request{PauseMS: one, Charge: true}, "pause_ms:"},
+		{Request{PauseMS: one, DryRun: true}, "pause_ms:"},
+		{Request{MaxWaitMS: one, Charge: true}, "max_wait_ms:"},
+		{Request{MaxWaitMS: one, Cost: minusOne}, "max_wait_ms:"},
+		{Request{DryRun: true, Charge: true}, "dry_run:"},
+		{Request{DryRun: true, Cost: minusOne}, "dry_run:"},
+		{Request{DryRun: true, Limits: two, Costs: []int64{0, -1}}, "dry_run:"},
+		{Request{DryRun: true, Limits: two, Costs: []int64{0, 1}, Charge: true}, "dry_run:"},
+		{Request{Window: window, Limit: "a"}, "limit"},
+		{Request{Window: window, Limits: two}, "limits"},
+		{Request{Window: window, Rate: new("1/s")}, "window:"},
+		{Request{Window: window, Burst: one}, "window:"},
+		{Request{Window: window, Plan: "pro"}, "plan:"},
+		{Request{Window: new("1001/m")}, "window:"},
 	} {
-		if got, err := c.req.Append(nil, trusted); err == nil || AsError(err).Code != InvalidArgument || !strings.HasPrefix(err.Error(), c.prefix) || got != nil {
-			t.Errorf("%+v: %+v, %v, expected %s", c.req, got, err, c.prefix)
+		got, err := c.req.Append(nil, trusted)
+		expectError(t, c.req, trusted, err, InvalidArgument, c.fault)
+		if got != nil {
+			t.Errorf("%+v: got the checks %+v", c.req, got)
 		}
 	}
 }

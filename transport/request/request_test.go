@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"math"
 	"net/netip"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/transport/identity"
 )
 
@@ -56,53 +58,65 @@ func TestCheck(t *testing.T) {
 	}
 }
 
+// expectError checks the code of a refusal, and that it names the field or value at fault. The golden file has the
+// message under the fields of the request.
+func expectError(t *testing.T, req Request, client identity.Client, err error, code Code, fault string) {
+	t.Helper()
+	var label []string
+	for field, value := range reflect.ValueOf(req).Fields() {
+		if !value.IsZero() {
+			label = append(label, fmt.Sprintf("%s=%.24s", field.Name, fmt.Sprint(reflect.Indirect(value))))
+		}
+	}
+	if client.Bearer {
+		label = append(label, "with a token")
+	}
+	if e, ok := errors.AsType[*Error](err); !ok || e.Code != code || !strings.Contains(e.Message, fault) {
+		t.Errorf("%s: %#v, want %s with %s", label, err, code, fault)
+	}
+	golden.Error(t, strings.Join(label, " "), err)
+}
+
 func TestCheckErrors(t *testing.T) {
-	const (
-		noName   = `: expected up to 64 letters, digits, dots, underscores and hyphens, the first a letter or digit`
-		costs    = ` is out of range: expected a whole number from -1000000000 to 1000000000`
-		settings = ` is not in --trusted-callers, and --trust-client-id is off`
-	)
 	for _, c := range []struct {
 		req    Request
 		client identity.Client
 		code   Code
-		want   string
+		fault  string
 	}{
-		{Request{Limit: "api", Rate: new("1/s")}, trusted, InvalidArgument,
-			"limit and rate exclude each other: expected the name of a limit or an inline limit"},
-		{Request{Limit: "api", Burst: new(int64(1))}, trusted, InvalidArgument,
-			"burst needs an inline rate: a named limit has its own burst"},
-		{Request{Burst: new(int64(1))}, trusted, InvalidArgument,
-			"burst needs an inline rate: a named limit has its own burst"},
-		{Request{Limit: "-api"}, trusted, InvalidArgument, `limit: "-api" is not a name` + noName},
-		{Request{Limit: "a b"}, stranger, InvalidArgument, `limit: "a b" is not a name` + noName},
-		{Request{Limit: "ä"}, trusted, InvalidArgument, `limit: "ä" is not a name` + noName},
-		{Request{Limit: "a\nb\xff"}, trusted, InvalidArgument, `limit: "a\nb\xff" is not a name` + noName},
-		{Request{Limit: "a,b"}, trusted, InvalidArgument, `limit: "a,b" has a comma: expected one name in limit, or several in limits, as in limits=api,monthly or "limits":["api","monthly"]`},
-		{Request{Limit: strings.Repeat("x", 65)}, trusted, InvalidArgument,
-			`limit: "` + strings.Repeat("x", 64) + `..." is not a name` + noName},
-		{Request{Key: new("")}, trusted, InvalidArgument,
-			"key: is empty: expected 1 to 1024 bytes, or no key at all for the client's IP address"},
-		{Request{Key: new(strings.Repeat("ä", 512) + "x")}, trusted, InvalidArgument, "key: has 1025 bytes: expected at most 1024"},
-		{Request{Key: new("a\xffb")}, trusted, InvalidArgument, "key: is not valid UTF-8"},
-		{Request{Cost: new(int64(1e9 + 1))}, trusted, InvalidArgument, "cost: 1000000001" + costs},
-		{Request{Cost: new(int64(-1e9 - 1))}, trusted, InvalidArgument, "cost: -1000000001" + costs},
-		{Request{Cost: new(int64(math.MinInt64))}, trusted, InvalidArgument, "cost: -9223372036854775808" + costs},
-		{Request{Cost: new(int64(math.MaxInt64))}, stranger, InvalidArgument, "cost: 9223372036854775807" + costs},
-		{Request{Rate: new("0")}, trusted, InvalidArgument, "burst: is needed with a rate of 0"},
-		{Request{Rate: new("1/s"), Burst: new(int64(math.MaxInt64))}, trusted, InvalidArgument,
-			"burst: limit cannot be represented: burst 9223372036854775807 is too large for this rate, at most 2305843009"},
+		{Request{Limit: "api", Rate: new("1/s")}, trusted, InvalidArgument, "limit"},
+		{Request{Limit: "api", Burst: new(int64(1))}, trusted, InvalidArgument, "burst"},
+		{Request{Burst: new(int64(1))}, trusted, InvalidArgument, "burst"},
+		{Request{Limit: "-api"}, trusted, InvalidArgument, `limit: "-api"`},
+		{Request{Limit: "a b"}, stranger, InvalidArgument, `limit: "a b"`},
+		{Request{Limit: "ä"}, trusted, InvalidArgument, `limit: "ä"`},
+		{Request{Limit: "a\nb\xff"}, trusted, InvalidArgument, `limit: "a\nb\xff"`},
+		{Request{Limit: "a,b"}, trusted, InvalidArgument, `limit: "a,b"`},
+		{Request{Limit: strings.Repeat("x", 65)}, trusted, InvalidArgument, "limit:"},
+		{Request{Key: new("")}, trusted, InvalidArgument, "key:"},
+		{Request{Key: new(strings.Repeat("ä", 512) + "x")}, trusted, InvalidArgument, "1025 bytes"},
+		{Request{Key: new("a\xffb")}, trusted, InvalidArgument, "key:"},
+		{Request{Cost: new(int64(1e9 + 1))}, trusted, InvalidArgument, "cost: 1000000001"},
+		{Request{Cost: new(int64(-1e9 - 1))}, trusted, InvalidArgument, "cost: -1000000001"},
+		{Request{Cost: new(int64(math.MinInt64))}, trusted, InvalidArgument, "cost: -9223372036854775808"},
+		{Request{Cost: new(int64(math.MaxInt64))}, stranger, InvalidArgument, "cost: 9223372036854775807"},
+		{Request{Quota: new("5/eon")}, trusted, InvalidArgument, `quota: "5/eon"`},
+		{Request{Concurrent: new(int64(2)), Quota: new("5/day")}, trusted, InvalidArgument, "concurrent:"},
+		{Request{Limit: "llm", Hold: new("5s")}, trusted, InvalidArgument, "hold"},
+		{Request{Rate: new("0")}, trusted, InvalidArgument, "burst:"},
+		{Request{Rate: new("1/s"), Burst: new(int64(-1))}, trusted, InvalidArgument, "burst: -1"},
+		{Request{Rate: new("1/s"), Burst: new(int64(math.MaxInt64))}, trusted, InvalidArgument, "2305843009"},
 
-		{Request{Key: new("k")}, stranger, PermissionDenied, "only trusted callers may send a key: 203.0.113.9" + settings},
-		{Request{Key: new("k")}, identity.Client{Addr: stranger.Addr, Bearer: true}, PermissionDenied,
-			"only trusted callers may send a key: 203.0.113.9 is not in --trusted-callers, and its token lacks the permission key"},
-		{Request{Rate: new("1/s")}, stranger, PermissionDenied, "only trusted callers may send an inline limit: 203.0.113.9" + settings},
-		{Request{Cost: new(int64(-1))}, stranger, PermissionDenied, "only trusted callers may send a negative cost: 203.0.113.9" + settings},
+		{Request{Key: new("k")}, stranger, PermissionDenied, "203.0.113.9"},
+		{Request{Key: new("k")}, identity.Client{Addr: stranger.Addr, Bearer: true}, PermissionDenied, "203.0.113.9"},
+		{Request{Rate: new("1/s")}, stranger, PermissionDenied, "203.0.113.9"},
+		{Request{Cost: new(int64(-1))}, stranger, PermissionDenied, "203.0.113.9"},
+		{Request{PauseMS: new(int64(1))}, stranger, PermissionDenied, "pause_ms"},
 	} {
 		got, err := c.req.Check(c.client)
-		e, ok := errors.AsType[*Error](err)
-		if !ok || e.Code != c.code || e.Message != c.want || got != (node.Check{}) {
-			t.Errorf("%+v: %+v, %v, want %s: %s", c.req, got, err, c.code, c.want)
+		expectError(t, c.req, c.client, err, c.code, c.fault)
+		if got != (node.Check{}) {
+			t.Errorf("%+v: got the check %+v", c.req, got)
 		}
 	}
 	for _, rate := range []string{"", "10", "x/s", "-1/s", "1/s\xff"} {
@@ -118,42 +132,46 @@ func TestSeveralLimitsErrors(t *testing.T) {
 	for _, c := range []struct {
 		req    Request
 		client identity.Client
-		want   string
+		code   Code
+		fault  string
 	}{
-		{Request{Keys: []string{"k"}}, trusted, "keys needs limits: expected key for a single limit"},
-		{Request{Limits: []string{"a"}, Limit: "b"}, trusted, "limits excludes limit, rate and burst: expected the names of all limits in it"},
-		{Request{Limits: []string{"a"}, Rate: new("1/s")}, trusted, "limits excludes limit, rate and burst: expected the names of all limits in it"},
-		{Request{Limits: []string{}}, trusted, "limits: has 0 names: expected 1 to 16"},
-		{Request{Limits: many}, trusted, "limits: has 17 names: expected 1 to 16"},
-		{Request{Limits: []string{"a", ""}}, trusted, "limits: has an empty name: expected default for the default limit"},
-		{Request{Limits: []string{"a", "a b"}}, trusted, `limit: "a b" is not a name: expected up to 64 letters, digits, dots, underscores and hyphens, the first a letter or digit`},
-		{Request{Limits: []string{"a", "b", "a"}}, trusted, `limits: "a" is named twice for one key`},
-		{Request{Limits: []string{"a"}, Key: new("k"), Keys: []string{"k"}}, trusted, "key and keys exclude each other: expected one key for all limits or a key for each"},
-		{Request{Limits: []string{"a", "b"}, Keys: []string{"k"}}, trusted, "keys: has 1 for 2 limits: expected one for each"},
-		{Request{Limits: []string{"a", "b"}, Keys: []string{"k", ""}}, trusted, "key: is empty: expected 1 to 1024 bytes, or no key at all for the client's IP address"},
-		{Request{Limits: []string{"a"}, Keys: []string{"k"}}, stranger, "only trusted callers may send a key: 203.0.113.9 is not in --trusted-callers, and --trust-client-id is off"},
+		{Request{Keys: []string{"k"}}, trusted, InvalidArgument, "keys"},
+		{Request{Limits: []string{"a"}, Limit: "b"}, trusted, InvalidArgument, "limits"},
+		{Request{Limits: []string{"a"}, Rate: new("1/s")}, trusted, InvalidArgument, "limits"},
+		{Request{Limits: []string{}}, trusted, InvalidArgument, "0 names"},
+		{Request{Limits: many}, trusted, InvalidArgument, "17 names"},
+		{Request{Limits: []string{"a", ""}}, trusted, InvalidArgument, "limits:"},
+		{Request{Limits: []string{"a", "a b"}}, trusted, InvalidArgument, `limit: "a b"`},
+		{Request{Limits: []string{"a", "b", "a"}}, trusted, InvalidArgument, `limits: "a"`},
+		{Request{Limits: []string{"a"}, Key: new("k"), Keys: []string{"k"}}, trusted, InvalidArgument, "key"},
+		{Request{Limits: []string{"a", "b"}, Keys: []string{"k"}}, trusted, InvalidArgument, "keys:"},
+		{Request{Limits: []string{"a", "b"}, Keys: []string{"k", ""}}, trusted, InvalidArgument, "key:"},
+		{Request{Limits: []string{"a"}, Keys: []string{"k"}}, stranger, PermissionDenied, "203.0.113.9"},
 	} {
 		before := []node.Check{{Key: "before"}}
 		got, err := c.req.Append(before, c.client)
-		if err == nil || err.Error() != c.want || len(got) != 1 {
-			t.Errorf("%+v: %+v, %v, want %s", c.req, got, err, c.want)
+		expectError(t, c.req, c.client, err, c.code, c.fault)
+		if len(got) != 1 {
+			t.Errorf("%+v: got the checks %+v", c.req, got)
 		}
 	}
 }
 
 func TestAsError(t *testing.T) {
 	denied := &Error{PermissionDenied, "no"}
+	unknown := &node.UnknownLimitError{Name: "apo"}
+	lacking := &identity.RightError{Wanted: identity.MayCheck}
 	for _, c := range []struct {
 		err  error
 		want Error
 	}{
 		{denied, *denied},
 		{fmt.Errorf("wrapped: %w", denied), *denied},
-		{&node.UnknownLimitError{Name: "apo"}, Error{UnknownLimit, `limit "apo" is not defined`}},
-		{fmt.Errorf("wrapped: %w", &node.UnknownLimitError{Name: "apo"}), Error{UnknownLimit, `wrapped: limit "apo" is not defined`}},
+		{unknown, Error{UnknownLimit, unknown.Error()}},
+		{fmt.Errorf("wrapped: %w", unknown), Error{UnknownLimit, "wrapped: " + unknown.Error()}},
 		{bucket.ErrKey, Error{InvalidArgument, "invalid key"}},
 		{identity.ErrToken, Error{Unauthenticated, identity.ErrToken.Error()}},
-		{&identity.RightError{Wanted: identity.MayCheck}, Error{PermissionDenied, "this token lacks a permission: expected one with the permission check"}},
+		{lacking, Error{PermissionDenied, lacking.Error()}},
 	} {
 		if got := AsError(c.err); *got != c.want {
 			t.Errorf("AsError(%v) = %+v, want %+v", c.err, *got, c.want)

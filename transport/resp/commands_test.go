@@ -2,13 +2,16 @@ package resp
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/test/support/testseed"
 	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/request"
 )
 
 // Each script has the same answers as one pipeline and one command after another.
@@ -38,7 +41,7 @@ func TestCommands(t *testing.T) {
 		"named limits": {
 			"TOKENRING.CHECK api a -> [0 3 2 -1 1]", "TOKENRING.CHECK api a 3 -> [1 3 2 1 1]", "TOKENRING.CHECK api a -1 -> [0 3 3 -1 0]",
 			"TOKENRING.CHECK nope a -> -ERR limit \"nope\" is not defined", "TOKENRING.CHECK api a x -> -ERR cost is not an integer…",
-			"TOKENRING.CHECK  a -> -ERR limit is \"\": expected the name of one limit…", "TOKENRING.CHECK api,daily a -> -ERR limit is…",
+			"TOKENRING.CHECK  a -> -ERR limit is \"\":…", "TOKENRING.CHECK api,daily a -> -ERR limit is…",
 			"TOKENRING.CHECK daily a 2 -> [0 2 0 -1 86400]", "TOKENRING.CHECK daily a -> [1 2 0 86400 86400]",
 			"TOKENRING.CHECK reports a -> [0 1 0 -1 60]", "TOKENRING.CHECK reports a 1 withlease -> [1 1 0 60 60 $-1]",
 			"TOKENRING.CHECK free a -> [0 -1 -1 -1 0]", "TOKENRING.CHECK once a -> [0 1 0 -1 -1]", "TOKENRING.RELEASE x -> 0",
@@ -122,7 +125,7 @@ func TestCommands(t *testing.T) {
 			"MULTI -> +OK", "DEL a -> +QUEUED", "EXEC x -> -EXECABORT…", "EXISTS a -> 1",
 		},
 		"a transaction that is too large": slices.Concat([]string{"MULTI -> +OK"}, slices.Repeat([]string{"TTL " + long + " -> +QUEUED"}, 26),
-			[]string{"TTL " + long + " -> -ERR the transaction is too large…", "EXEC -> -EXECABORT…"}),
+			[]string{"TTL " + long + " -> -ERR …1048576…", "EXEC -> -EXECABORT…"}),
 		"sessions": {
 			"CLIENT GETNAME -> $-1", "HELLO -> ['server' 'redis' … 'proto' 2 …]", "HELLO 3 AUTH default any -> {…}", "CLIENT GETNAME -> _",
 			"HELLO 2 SETNAME -> -ERR Syntax error…", "HELLO x -> -ERR Protocol version…", "HELLO 3 SETNAME x -> {…}", "CLIENT GETNAME -> 'x'",
@@ -158,6 +161,17 @@ func TestCommands(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestErrorMessages(t *testing.T) {
+	simulate(t, nil, func(t *testing.T, r *rig) {
+		w := r.dial(trusted)
+		golden.Text(t, "empty limit", w.Do("TOKENRING.CHECK  a")[0])
+		long := "TTL " + strings.Repeat("k", 40_000)
+		w.Expect("MULTI -> +OK")
+		w.Expect(slices.Repeat([]string{long + " -> +QUEUED"}, 26)...)
+		golden.Text(t, "large transaction", w.Do(long)[0])
+	})
 }
 
 // The figures change with each call. The answers follow from the time at which the bucket is full, as those of redis-cell.
@@ -240,10 +254,11 @@ func TestWhoMayAsk(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	_, lacksKey := (&request.Request{Key: new("a")}).Check(identity.Client{Addr: netip.MustParseAddr(stranger), Bearer: true})
 	simulate(t, tokens, func(t *testing.T, r *rig) {
 		w := r.dial(stranger)
 		w.Expect("PING -> -NOAUTH…--tokens…", "HELLO 3 -> -NOAUTH…", "HELLO 3 AUTH default x -> -WRONGPASS…", "TTL a -> -NOAUTH…",
-			"AUTH "+checks+" -> +OK", "TTL a -> -NOPERM…its token lacks the permission key…may: [key]…", "AUTH ann "+keys+" -> +OK", "AUTH x -> -WRONGPASS…",
+			"AUTH "+checks+" -> +OK", "TTL a -> -NOPERM…"+lacksKey.Error()+"…may: [key]…", "AUTH ann "+keys+" -> +OK", "AUTH x -> -WRONGPASS…",
 			"TTL a -> -2", "RESET -> +RESET", "TTL a -> -NOAUTH…", "HELLO 3 AUTH default "+keys+" -> {…}", "TTL a -> -2")
 		w.Expect("MULTI -> +OK", "TTL a -> +QUEUED")
 		if err := tokens.Replace([]byte(file)); err != nil {
