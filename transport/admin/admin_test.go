@@ -106,14 +106,14 @@ func TestWhatIsThereAndWhatIsNot(t *testing.T) {
 		{handler(), http.MethodGet, "/metrics", 200, "tokenring_answer 42"},
 		{handler(), http.MethodGet, "/debug/pprof/", 200, "goroutine"},
 		{handler(), http.MethodGet, "/debug/pprof/goroutine?debug=1", 200, "goroutine profile"},
-		{handler(), http.MethodGet, "/nothing", 404, `{"error":{"code":"not_found","message":"there is nothing at \"/nothing\"","reason":"unknown_admin_path"}}`},
-		{handler(), http.MethodPost, "/v1/members", 405, `{"error":{"code":"method_not_allowed","message":"POST is not allowed here, but GET, HEAD"}}`},
+		{handler(), http.MethodGet, "/nothing", 404, `{"error":{"code":"not_found","reason":"unknown_admin_path"}}`},
+		{handler(), http.MethodPost, "/v1/members", 405, `{"error":{"code":"method_not_allowed"}}`},
 		{only, http.MethodGet, "/metrics", 200, ""},
 		{only, http.MethodGet, "/v1/members", 404, "not_found"},
 		{only, http.MethodGet, "/debug/pprof/", 404, "not_found"},
 	} {
 		w := ask(c.h, c.method, c.path)
-		if w.Code != c.code || !strings.Contains(w.Body.String(), c.in) {
+		if w.Code != c.code || !strings.Contains(cutMessage(t, c.method+" "+c.path, w.Body.String()), c.in) {
 			t.Errorf("%s %s: %d %s, want %d with %s", c.method, c.path, w.Code, w.Body, c.code, c.in)
 		}
 		if c.code == 405 && w.Header().Get("Allow") != "GET, HEAD" {

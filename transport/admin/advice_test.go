@@ -2,10 +2,12 @@ package admin
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/tokenring/tokenring/node/report"
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 // adviceFor advises on nodes that are written as ID:ZONE or ID:ZONE:STATE. Those that are not dead or suspect send a
@@ -31,18 +33,30 @@ func adviceFor(cluster string, redis bool, change func(id string, r *report.Repo
 	return advise(all, nodes, redis)
 }
 
-// wantAdvice compares each piece of advice with the beginning of its level and text, and what follows "…" with any part.
+// wantAdvice compares each piece of advice with "LEVEL CHECK DATA", where DATA is an optional part of its text or remedy,
+// such as the nodes concerned. The golden file has the wording.
 func wantAdvice(t *testing.T, what string, got []Advice, want ...string) {
 	t.Helper()
 	ok := len(got) == len(want)
-	for i := range min(len(got), len(want)) {
-		begin, part, _ := strings.Cut(want[i], "…")
-		whole := got[i].Level + " " + got[i].Text + " " + got[i].Do
-		ok = ok && strings.HasPrefix(whole, begin) && strings.Contains(whole, part)
+	for i, a := range got[:min(len(got), len(want))] {
+		level, rest, _ := strings.Cut(want[i], " ")
+		check, data, _ := strings.Cut(rest, " ")
+		ok = ok && a.Level == level && a.Check == check && a.Do != "" && strings.Contains(a.Text+" "+a.Do, data)
 	}
 	if !ok {
 		t.Errorf("%s: %+v, want %q", what, got, want)
 	}
+	if len(got) > 0 {
+		golden.Text(t, what, wordingOf(got))
+	}
+}
+
+func wordingOf(advice []Advice) string {
+	var text strings.Builder
+	for _, a := range advice {
+		fmt.Fprintf(&text, "%s %s\n\t%s\n", a.Level, a.Text, a.Do)
+	}
+	return text.String()
 }
 
 func TestAdviceOnZones(t *testing.T) {
@@ -53,7 +67,6 @@ func TestAdviceOnZones(t *testing.T) {
 			}
 		}
 	}
-	const count = "Partitions without a replica in another zone: "
 	for _, c := range []struct {
 		what, cluster string
 		change        func(string, *report.Report)
@@ -62,20 +75,20 @@ func TestAdviceOnZones(t *testing.T) {
 		{"even", "1:a 2:a 3:b 4:b 5:c 6:c", nil, nil},
 		{"nearly even", "1:a 2:a 3:b 4:b 5:c", nil, nil},
 		{"single node", "1:a", lacking(10, 0), nil},
-		{"uneven", "1:a 2:a 3:a 4:a 5:b", lacking(4, 10), []string{"warning Zones are uneven (4 in a, 1 in b)", "warning " + count + "8, on 1, 2.…Add nodes"}},
-		{"replicas being filled", "1:a 2:b", lacking(4, 6), []string{"ok " + count + "8…Wait", "ok Replication is 60%"}},
-		{"handover", "1:a 2:b 3:c:leaving", lacking(4, 10), []string{"ok 3 is shutting down", "ok " + count}},
-		{"some without a zone", "1:a 2: 3: 4::dead", lacking(0, 10), []string{"warning Dead nodes: 4.", "warning Nodes without a zone: 2, 3."}},
-		{"only one with a zone", "1:a 3:", lacking(10, 10), []string{"warning Nodes without a zone: 3.", "warning " + count + "10…Set --zone"}},
-		{"one zone", "1:a 2:a", lacking(10, 10), []string{"warning All running nodes are in zone a"}},
+		{"uneven", "1:a 2:a 3:a 4:a 5:b", lacking(4, 10), []string{"warning zones 4 in a, 1 in b", "warning replication 8, on 1, 2."}},
+		{"replicas being filled", "1:a 2:b", lacking(4, 6), []string{"ok replication 8", "ok replication 60%"}},
+		{"handover", "1:a 2:b 3:c:leaving", lacking(4, 10), []string{"ok members 3", "ok replication"}},
+		{"some without a zone", "1:a 2: 3: 4::dead", lacking(0, 10), []string{"warning dead-members 4.", "warning zones 2, 3."}},
+		{"only one with a zone", "1:a 3:", lacking(10, 10), []string{"warning zones 3.", "warning replication 10"}},
+		{"one zone", "1:a 2:a", lacking(10, 10), []string{"warning zones zone a"}},
 		{"no replicas", "1:a 2:b", func(_ string, r *report.Report) { r.NoReplicas, r.Copied, r.WithoutZoneCopy = true, 0, 10 },
-			[]string{"warning --zone has no effect"}},
-		{"lost node", "1:a 2:a 3:b 4:b 5:c 6:c:dead", nil, []string{"warning Dead nodes: 6."}},
-		{"lost zone", "1:a 2:a 3:b 4:b 5:c:dead 6:c:dead", nil, []string{"warning Zone c is down or cut off: all its nodes are dead (5, 6).", "warning Dead nodes: 5, 6."}},
+			[]string{"warning zones --zone"}},
+		{"lost node", "1:a 2:a 3:b 4:b 5:c 6:c:dead", nil, []string{"warning dead-members 6."}},
+		{"lost zone", "1:a 2:a 3:b 4:b 5:c:dead 6:c:dead", nil, []string{"warning zones (5, 6)", "warning dead-members 5, 6."}},
 	} {
 		wantAdvice(t, c.what, adviceFor(c.cluster, false, c.change), c.want...)
 	}
-	wantAdvice(t, "Redis needs no replicas", adviceFor("1:a 2:a 3: 4:b:dead", true, nil), "warning Zone b is down", "warning Dead nodes: 4.…in Redis")
+	wantAdvice(t, "Redis needs no replicas", adviceFor("1:a 2:a 3: 4:b:dead", true, nil), "warning zones Zone b", "warning dead-members 4.")
 }
 
 func TestAdviceOnTheMinimum(t *testing.T) {
@@ -87,20 +100,20 @@ func TestAdviceOnTheMinimum(t *testing.T) {
 		}
 	}
 	wantAdvice(t, "healthy", adviceFor("1: 2: 3:", false, with(2, "")))
-	wantAdvice(t, "majority", adviceFor("1: 2: 3: 4: 5::dead", false, with(3, "")), "warning Dead nodes: 5.…they are below --min-nodes")
-	wantAdvice(t, "minimum that both sides reach", adviceFor("1: 2: 3: 4::dead 5::dead", false, with(2, "")), "warning Dead nodes…each side grants")
-	wantAdvice(t, "no node to spare", adviceFor("1: 2: 3::dead", false, with(2, "")), "warning Dead nodes: 3.", "warning Only the 2 nodes")
-	wantAdvice(t, "just cut off", adviceFor("1:a 2:b:suspect", false, with(2, "1")), "error Below --min-nodes 2: 1.", "ok 2 is not responding. Wait")
-	wantAdvice(t, "last node", adviceFor("1: 2::dead", false, with(2, "1")), "error Below", "warning Dead nodes: 2. The remaining nodes are below")
-	wantAdvice(t, "leaving", adviceFor("1::leaving", false, with(2, "1")), "error Below", "ok 1 is shutting down. None")
+	wantAdvice(t, "majority", adviceFor("1: 2: 3: 4: 5::dead", false, with(3, "")), "warning dead-members 5.")
+	wantAdvice(t, "minimum that both sides reach", adviceFor("1: 2: 3: 4::dead 5::dead", false, with(2, "")), "warning dead-members 4, 5.")
+	wantAdvice(t, "no node to spare", adviceFor("1: 2: 3::dead", false, with(2, "")), "warning dead-members 3.", "warning min-nodes 2 nodes")
+	wantAdvice(t, "just cut off", adviceFor("1:a 2:b:suspect", false, with(2, "1")), "error min-nodes 2: 1.", "ok members 2")
+	wantAdvice(t, "last node", adviceFor("1: 2::dead", false, with(2, "1")), "error min-nodes", "warning dead-members 2.")
+	wantAdvice(t, "leaving", adviceFor("1::leaving", false, with(2, "1")), "error min-nodes", "ok members 1")
 	wantAdvice(t, "minority", adviceFor("1:a 2:a 3:b:dead 4:b:dead 5:b:dead", false, func(id string, r *report.Report) {
 		with(3, "12")(id, r)
 		r.Total.Degraded, r.Unreached = history(1, 1, 1, 1, 1), "3 is not reached"
-	}), "error Below --min-nodes 3: 1, 2.", "warning Zone b is down", "warning Dead nodes: 3, 4, 5. The remaining nodes are below",
-		"warning 1, 2: 3 is not reached.", "warning Checks keep being degraded…because nodes are below --min-nodes.")
+	}), "error min-nodes 3: 1, 2.", "warning zones Zone b", "warning dead-members 3, 4, 5.",
+		"warning links 1, 2: 3 is not reached", "warning degraded --min-nodes")
 	wantAdvice(t, "one paused node hides no missing replica", adviceFor("1:a 2:b 3:c", false, func(id string, r *report.Report) {
 		if with(2, "3")(id, r); id == "1" {
 			r.Copied = 0
 		}
-	}), "error Below --min-nodes 2: 3.", "ok Replication is 50%")
+	}), "error min-nodes 2: 3.", "ok replication 50%")
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/ring"
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/transport/identity"
 )
 
@@ -100,8 +101,8 @@ func TestWebPages(t *testing.T) {
 		t.Fatal(err)
 	}
 	const (
-		elsewhere = `{"error":{"code":"permission_denied","message":"cross-origin requests from a browser cannot make changes`
-		rebound   = `{"error":{"code":"permission_denied","message":"a web page could have sent this request, since its host is the name \"example.com:8082\": expected an IP address or localhost`
+		elsewhere = "cross-origin"
+		rebound   = "example.com:8082"
 	)
 	for _, c := range []struct {
 		who, method, host string
@@ -135,6 +136,9 @@ func TestWebPages(t *testing.T) {
 		Handler(Config{Metrics: prometheus.NewRegistry(), Keyring: k, Tokens: c.tokens}).ServeHTTP(w, r)
 		if w.Code != c.status || !strings.Contains(w.Body.String(), c.said) || (k.asked != "") != (c.method == "POST" && c.status == 200) {
 			t.Errorf("%s: %d %s, asked for %q, want %d with %s", c.who, w.Code, w.Body, k.asked, c.status, c.said)
+		}
+		if c.status == 403 && !strings.HasPrefix(cutMessage(t, c.said, w.Body.String()), `{"error":{"code":"permission_denied"`) {
+			t.Errorf("%s: %s, want permission_denied", c.who, w.Body)
 		}
 	}
 }
@@ -195,10 +199,10 @@ tokens:
 			query       string
 		}{
 			{"192.0.2.1:1", "administrates-all", true, "", "?all=true"},
-			{"192.0.2.1:1", "reads-everything", readable, "this token is read-only", ""},
-			{"127.0.0.1:1", "reads-everything", readable, "this token is read-only", ""},
-			{"192.0.2.1:1", "helps-the-customers", readable || strings.HasPrefix(path, "/v1/keys/"), "a key that it names", "?key=k"},
-			{"127.0.0.1:1", "helps-the-customers", readable, "a key that it names", "?key=k&%61ll=true"},
+			{"192.0.2.1:1", "reads-everything", readable, "read-only", ""},
+			{"127.0.0.1:1", "reads-everything", readable, "read-only", ""},
+			{"192.0.2.1:1", "helps-the-customers", readable || strings.HasPrefix(path, "/v1/keys/"), "all=true", "?key=k"},
+			{"127.0.0.1:1", "helps-the-customers", readable, "all=true", "?key=k&%61ll=true"},
 			{"192.0.2.1:1", "checks-for-others", false, "permission_denied", ""},
 		} {
 			r, w := httptest.NewRequest(method, "http://node-1"+path+c.query, nil), httptest.NewRecorder()
@@ -207,6 +211,9 @@ tokens:
 			h.ServeHTTP(w, r)
 			if c.allowed && w.Code != 200 || !c.allowed && (w.Code != 403 || !strings.Contains(w.Body.String(), c.refusal)) {
 				t.Errorf("%s from %s with %s: %d %s, want allowed %t", route, c.from, c.token, w.Code, w.Body, c.allowed)
+			}
+			if !c.allowed && c.token != "checks-for-others" { // package identity words that refusal
+				golden.Text(t, c.token, w.Body.String())
 			}
 		}
 	}

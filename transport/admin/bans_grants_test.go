@@ -82,7 +82,7 @@ func TestLayersWarn(t *testing.T) {
 			{"api/ban", "2001:DB8::7", "", ""},
 			{"api/ban", "10.0.0.0/8", "", ""},
 			{"api/ban", "198.51.100.1\r", "", "a line end"},
-			{"api/ban", "203.0.113.1-203.0.113.9", "", "looks like an IP address"},
+			{"api/ban", "203.0.113.1-203.0.113.9", "", "IP address"},
 			{"paid/ban", "leaked", "", ""},
 			{"paid/ban", "leeked", "", unknown},
 			{"paid/grant", "greedy", `{"amount":1,"for":"1h"}`, "still exhausted"},

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -18,6 +19,7 @@ import (
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/ring"
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/internal/checkup"
 )
@@ -55,13 +57,14 @@ func (p *protectedPort) spend(cost int64) node.Answer {
 	return responses[0]
 }
 
-func (p *protectedPort) reset(query string, status int, text string) {
+func (p *protectedPort) reset(query string, status int, text string) (body string) {
 	p.t.Helper()
 	w := httptest.NewRecorder()
 	p.handler.ServeHTTP(w, httptest.NewRequest(http.MethodDelete, here+"/v1/keys/api?key=k"+query, nil))
 	if w.Code != status || !strings.Contains(w.Body.String(), text) {
 		p.t.Errorf("%q: %d %s, expected %d and %s", query, w.Code, w.Body, status, text)
 	}
+	return w.Body.String()
 }
 
 func TestResetOfABilledQuota(t *testing.T) {
@@ -99,7 +102,8 @@ func TestResetOfABilledQuota(t *testing.T) {
 		"discarded": {recorded: []int64{3, 0}, run: func(p *protectedPort) {
 			p.spend(3)
 			p.saveError = errors.New("disk full")
-			p.reset("&discard_usage=true", 200, "a restart may hide it: disk full")
+			body := p.reset("&discard_usage=true", 200, "disk full")
+			golden.Text(p.t, "", regexp.MustCompile(`"warnings":\[.*?\]`).FindString(body))
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -33,7 +33,7 @@ func TestKeyring(t *testing.T) {
 		answer, asked      string
 	}{
 		{"GET", "", "", nil, 200, `{"keys":[{"name":"a","in_use":true},{"name":"b","in_use":false}]}`, ""},
-		{"GET", "", "", members.ErrNoKeys, 400, "start the nodes with --gossip-keys", ""},
+		{"GET", "", "", members.ErrNoKeys, 400, "--gossip-keys", ""},
 		{"POST", "/use", `{"key":"b"}`, nil, 200, `"in_use":true`, "use b"},
 		{"POST", "/install", `{"key":"MTIz"}`, errors.New("no key"), 400, "no key", "install MTIz"},
 		{"POST", "/remove", `{"key":"a"}`, members.ErrMissing, 503, "unavailable", "remove a"},
@@ -47,6 +47,9 @@ func TestKeyring(t *testing.T) {
 		Handler(Config{Metrics: prometheus.NewRegistry(), Keyring: k}).ServeHTTP(w, r)
 		if w.Code != c.status || !strings.Contains(w.Body.String(), c.answer) || k.asked != c.asked {
 			t.Errorf("%s %s %s: %d %s, asked for %q, want %d %s, %q", c.method, c.path, c.body, w.Code, w.Body, k.asked, c.status, c.answer, c.asked)
+		}
+		if c.err != nil && !strings.Contains(w.Body.String(), c.err.Error()) {
+			t.Errorf("%s %s: %s, want the error %v", c.method, c.path, w.Body, c.err)
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/node/report"
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/transport/internal/checkup"
 	"github.com/tokenring/tokenring/transport/internal/survey"
 )
@@ -91,52 +92,52 @@ func TestDoctor(t *testing.T) {
 		what    string
 		fault   func(*patient)
 		failed  string
-		text    string
-		unknown bool // other checks cannot be decided
+		data    string // a figure, name or flag that the findings must contain
+		unknown bool   // other checks cannot be decided
 	}{
-		{"silent for a moment", func(p *patient) { p.err, p.setup = errors.New("no answer"), nil }, "members", "b is not responding", true},
-		{"no settings", func(p *patient) { p.setup = nil }, "members", "b has not reported its settings", true},
-		{"joining", func(p *patient) { p.state = members.Joining }, "members", "Wait until that has finished", false},
-		{"leaving", func(p *patient) { p.state = members.Leaving }, "members", "b is shutting down", false},
-		{"suspect", func(p *patient) { p.disconnected = true }, "members", "not connected", false},
-		{"dead", func(p *patient) { p.state, p.setup = members.Dead, nil }, "dead-members", "Dead nodes: b", false},
+		{"silent for a moment", func(p *patient) { p.err, p.setup = errors.New("no answer"), nil }, "members", "", true},
+		{"no settings", func(p *patient) { p.setup = nil }, "members", "", true},
+		{"joining", func(p *patient) { p.state = members.Joining }, "members", "", false},
+		{"leaving", func(p *patient) { p.state = members.Leaving }, "members", "", false},
+		{"suspect", func(p *patient) { p.disconnected = true }, "members", "", false},
+		{"dead", func(p *patient) { p.state, p.setup = members.Dead, nil }, "dead-members", "", false},
 		{"another version", func(p *patient) { p.report.Version = "v2" }, "versions", "v1 on a; v2 on b", false},
-		{"old", func(p *patient) { p.report.TLS, p.setup = nil, nil }, "versions", "b is too old to report its settings", true},
-		{"very old", func(p *patient) { p.err, p.setup = report.ErrTooOld, nil }, "versions", "b is too old to report statistics", true},
+		{"old", func(p *patient) { p.report.TLS, p.setup = nil, nil }, "versions", "", true},
+		{"very old", func(p *patient) { p.err, p.setup = report.ErrTooOld, nil }, "versions", "", true},
 		{"very old and joining", func(p *patient) { p.err, p.setup, p.state = report.ErrTooOld, nil, members.Joining },
-			"members,versions", "b is starting", true},
-		{"replicas are filling", func(p *patient) { p.report.Copied = 0 }, "replication", "50% complete", false},
+			"members,versions", "", true},
+		{"replicas are filling", func(p *patient) { p.report.Copied = 0 }, "replication", "50%", false},
 		{"slow link", func(p *patient) {
 			link := report.BrokenLink{From: "b", To: "a", Port: report.PeerPort, Slow: true}
 			p.report.BrokenLinks, p.report.Warning = []report.BrokenLink{link}, link.String()
-		}, "links", "Check the latency", false},
-		{"slow member", func(p *patient) { p.report.SlowMembers = []string{"a"} }, "links", "a is slow", false},
-		{"briefly degraded", func(p *patient) { p.report.Total.Degraded = history(3) }, "", "briefly degraded", false},
+		}, "links", "", false},
+		{"slow member", func(p *patient) { p.report.SlowMembers = []string{"a"} }, "links", "", false},
+		{"briefly degraded", func(p *patient) { p.report.Total.Degraded = history(3) }, "", "", false},
 		{"open ports", func(p *patient) { p.setup.OpenToStrangers = true }, "peer-security", "tokenring init", false},
-		{"plain ports", func(p *patient) { p.setup.PlainPorts = []string{"--http"} }, "client-tls", "reach b in plain text (--http)", false},
-		{"any proxy", func(p *patient) { p.setup.AnyProxy = true }, "callers", "trusted proxy on b", false},
-		{"failover Redis is down", func(p *patient) { p.setup.RedisError = "refused" }, "redis", "fail on b", false},
+		{"plain ports", func(p *patient) { p.setup.PlainPorts = []string{"--http"} }, "client-tls", "--http", false},
+		{"any proxy", func(p *patient) { p.setup.AnyProxy = true }, "callers", "on b", false},
+		{"failover Redis is down", func(p *patient) { p.setup.RedisError = "refused" }, "redis", "on b", false},
 		{"failover Redis evicts", func(p *patient) { p.setup.RedisEvicts = true }, "redis", "noeviction", false},
-		{"no data", func(p *patient) { p.setup.Data = false }, "data", "no --data on b", false},
-		{"ending CA", certificate("peer-ca", false), "certificates", "--peer-ca expires soon on b, at 1970-01-01", false},
-		{"expired", certificate("tls-cert", true), "certificates", "--tls-cert has expired on b", false},
-		{"stray connections", handshakes("closed", 3), "", "None, unless the caller is yours", false},
-		{"closing caller", handshakes("closed", 4), "handshakes", "last from 192.0.2.7", false},
-		{"failing caller", handshakes("untrusted", 1), "handshakes", "does not trust", false},
-		{"stray TLS", handshakes("unexpected_tls", 3), "", "None, unless", false},
+		{"no data", func(p *patient) { p.setup.Data = false }, "data", "--data", false},
+		{"ending CA", certificate("peer-ca", false), "certificates", "1970-01-01", false},
+		{"expired", certificate("tls-cert", true), "certificates", "--tls-cert", false},
+		{"stray connections", handshakes("closed", 3), "", "", false},
+		{"closing caller", handshakes("closed", 4), "handshakes", "192.0.2.7", false},
+		{"failing caller", handshakes("untrusted", 1), "handshakes", "", false},
+		{"stray TLS", handshakes("unexpected_tls", 3), "", "", false},
 		{"caller with TLS", handshakes("unexpected_tls", 4), "handshakes", "192.0.2.7", false},
 		{"Envoy of an older node", func(p *patient) { p.report.Troubles = map[string]int{report.EnvoyCalls: 1} }, "callers", "--envoy-callers", false},
 		{"mistyped limit", func(p *patient) {
 			p.report.Troubles, p.report.Undefined = map[string]int{report.UnknownLimit: 1}, map[string]int{"lgin": 1}
 		}, "callers", "lgin", false},
-		{"wrong clock", func(p *patient) { p.report.ClockAhead = -11 * time.Second }, "clock", "b is 11s behind", false},
-		{"other tokens", func(p *patient) { p.setup.Tokens = 7 }, "files", "The tokens of b differ from those of a", false},
-		{"unprotected quota", func(p *patient) { p.setup.Bills = true }, "", "Start every node with --protect-usage", false},
-		{"protected next to an older release", func(p *patient) { p.setup.ProtectUsage = new(true) }, "", "a is too old for --protect-usage", false},
-		{"pinned limit", func(p *patient) { p.report.UsageRefusal = "api: quota" }, "files", "refuses a change on b: api: quota", false},
-		{"wrong file", func(p *patient) { p.report.UsageAtRisk = map[string]string{"g1": "api"} }, "files", "b put billed usage at risk (gap g1): api", false},
-		{"nameless certificate", func(p *patient) { p.setup.NamelessCert = true }, "certificates", "on b names no host", false},
-		{"certificate of a client", func(p *patient) { p.setup.NonServerCert = true }, "certificates", "on b is not for servers", false},
+		{"wrong clock", func(p *patient) { p.report.ClockAhead = -11 * time.Second }, "clock", "11s", false},
+		{"other tokens", func(p *patient) { p.setup.Tokens = 7 }, "files", "", false},
+		{"unprotected quota", func(p *patient) { p.setup.Bills = true }, "", "--protect-usage", false},
+		{"protected next to an older release", func(p *patient) { p.setup.ProtectUsage = new(true) }, "", "--protect-usage", false},
+		{"pinned limit", func(p *patient) { p.report.UsageRefusal = "api: quota" }, "files", "api: quota", false},
+		{"wrong file", func(p *patient) { p.report.UsageAtRisk = map[string]string{"g1": "api"} }, "files", "g1", false},
+		{"nameless certificate", func(p *patient) { p.setup.NamelessCert = true }, "certificates", "on b", false},
+		{"certificate of a client", func(p *patient) { p.setup.NonServerCert = true }, "certificates", "on b", false},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			p, h := newPatient(t)
@@ -147,8 +148,14 @@ func TestDoctor(t *testing.T) {
 			c.fault(p) // the overview is cached now, and must not be used
 			read(t, h, "/v1/doctor", &sick)
 			failed := sick.checksWith(statusFailed)
-			if strings.Join(failed, ",") != c.failed || sick.OK != (c.failed == "") || !strings.Contains(fmt.Sprint(sick), c.text) {
-				t.Errorf("%q have failed, want %q with %q: %+v", failed, c.failed, c.text, sick)
+			findings := slices.DeleteFunc(sick.allFindings(), func(a Advice) bool { return slices.Contains(healthy.allFindings(), a) })
+			wording := wordingOf(findings)
+			if len(findings) == 0 || !strings.Contains(wording, c.data) {
+				t.Errorf("the new findings are %+v, want one with %q", findings, c.data)
+			}
+			golden.Text(t, "", wording)
+			if strings.Join(failed, ",") != c.failed || sick.OK != (c.failed == "") {
+				t.Errorf("%q have failed, want %q: %+v", failed, c.failed, sick)
 			}
 			if unknown := sick.checksWith(statusUnknown); slices.Contains(unknown, checkup.Certificates) != c.unknown {
 				t.Errorf("%q are unknown", unknown)
@@ -159,6 +166,13 @@ func TestDoctor(t *testing.T) {
 			}
 		})
 	}
+}
+
+func (d diagnosis) allFindings() (all []Advice) {
+	for _, c := range d.Checks {
+		all = append(all, c.Findings...)
+	}
+	return all
 }
 
 func TestDeadNodeWhoseAddressIsTaken(t *testing.T) {
@@ -179,9 +193,10 @@ func TestDoctorNamesItsChecks(t *testing.T) {
 	const names = "members, dead-members, cluster-size, min-nodes, versions, replication, zones, links, clock, degraded, redis, capacity, " +
 		"data, gaps, protect-usage, files, peer-security, client-tls, certificates, handshakes, callers"
 	w := ask(h, http.MethodGet, "/v1/doctor?ignore=data,tls")
-	if w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), `\"tls\" is not a check: expected some of `+names) {
+	if w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), names) {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
+	golden.Text(t, "", w.Body.String(), names, "NAMES")
 }
 
 // Beside other nodes, none of the replicas of a new owner may be complete yet.

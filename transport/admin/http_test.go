@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"reflect"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -16,8 +17,30 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/transport/apierror"
 )
+
+var errorMessage = regexp.MustCompile(`^(\{"error":\{"code":"\w+"),"message":("(?:\\.|[^"\\])*")`)
+
+// cutMessage compares the message of an error response with the golden file, and returns the body without that field.
+// It returns any other body unchanged.
+func cutMessage(t *testing.T, label, body string) string {
+	t.Helper()
+	match := errorMessage.FindStringSubmatch(body)
+	if match == nil {
+		if strings.HasPrefix(body, `{"error":`) {
+			t.Errorf("%s: %s has no message", label, body)
+		}
+		return body
+	}
+	var message string
+	if err := json.Unmarshal([]byte(match[2]), &message); err != nil {
+		t.Errorf("%s: %v", label, err)
+	}
+	golden.Text(t, label, message)
+	return match[1] + body[len(match[0]):]
+}
 
 // The bodies that are too large never end, so a node that waited for them would not respond.
 func TestBodiesAreBoundedByRoute(t *testing.T) {
@@ -54,8 +77,8 @@ func TestBodiesAreBoundedByRoute(t *testing.T) {
 		"DELETE /v1/limits/default", "POST /v1/keyring/install", "PUT /v1/gaps/1/accepted",
 	} {
 		for _, rest := range []string{announced(bound + 1), chunk(padded("{}", bound+1))} {
-			const want = `{"code":"body_too_large","message":"the body is too large: expected at most 65536 bytes"}`
-			if status, text := send(route, rest); status != 413 || !strings.Contains(text, want) {
+			status, text := send(route, rest)
+			if status != 413 || !strings.Contains(text, "65536") || cutMessage(t, "", text) != `{"error":{"code":"body_too_large"}}`+"\n" {
 				t.Errorf("%s with %.25q: %d %s, want 413", route, rest, status, text)
 			}
 		}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 const customerLimits = `limits:
@@ -49,9 +50,9 @@ func (a *audited) lookUp(key, more string) (l lookedUp) {
 	return l
 }
 
-// String returns the verdict, its commands and the names of the limits.
+// String returns the verdict without its summary, its commands and the names of the limits.
 func (l lookedUp) String() string {
-	text := fmt.Sprintf("%s: %s", l.Verdict.State, l.Verdict.Summary)
+	text := string(l.Verdict.State)
 	if !l.Verdict.Until.IsZero() {
 		text += " until " + l.Verdict.Until.Format(time.DateTime)
 	}
@@ -102,31 +103,33 @@ func TestVerdictsOfALookup(t *testing.T) {
 		put("/v1/keys/monthly/grant?key=friend", `{"amount":20,"for":"1d"}`)
 		put("/v1/limits/monthly/overrides?key=paused", `{"plan":"closed","expires":"2000-01-03"}`)
 
-		const fine = `allowed: Allowed by every limit that knows this key [] `
+		const fine = `allowed [] `
 		for key, want := range map[string]string{
-			"nobody": `unused: No limit has usage, an override, a grant, a ban or a lock for this key [] []`,
+			"nobody": `unused [] []`,
 			"calm":   fine + `[api monthly]`,
 			"vip":    fine + `[api]`,
 			"friend": fine + `[monthly]`,
 			"paying": fine + `[api monthly]`,
-			"near":   `near_quota: Allowed, but 85% of the quota of monthly is used ["tokenring key grant monthly near 10"] [monthly]`,
-			"out":    `exhausted: Out of quota in monthly until 2000-02-01 00:00:00 ["tokenring key grant monthly out 10"] [monthly daily]`,
-			"over":   `exhausted: Out of quota in monthly until 2000-02-01 00:00:00 ["tokenring key grant monthly over 40"] [monthly]`,
-			"locked": `locked: Locked out of daily until 2000-01-01 01:00:00 ["tokenring key grant daily locked 1" "tokenring key unlock daily locked"] [daily]`,
-			"it's":   `locked: Locked out of login until 2000-01-01 00:30:00 ["tokenring key unlock login 'it'\\''s'"] [login]`,
-			"full":   `exhausted: Rate limited in login, at most until 2000-01-01 00:15:00 ["tokenring key reset login full"] [login]`,
-			"-busy":  `exhausted: Out of slots in jobs ["tokenring key reset -- jobs -busy"] [jobs]`,
-			"fast":   `exhausted: Unless its checks name a plan: rate limited in api until 2000-01-01 00:01:00 ["tokenring key reset api fast"] [api]`,
-			"a\x00b": `exhausted: Rate limited in once, which never refills [] [once]`,
-			"tried":  `shadow_denied: Allowed, but only because trial is in shadow mode [] [trial]`,
-			"banned": `banned: Banned from once until 2000-01-07 12:00:00 ["tokenring key unban once banned"] [once monthly]`,
-			"paused": `blocked: Blocked in monthly by an override until 2000-01-03 00:00:00 ["tokenring limits rm monthly --key paused --temporary"] [monthly]`,
+			"near":   `near_quota ["tokenring key grant monthly near 10"] [monthly]`,
+			"out":    `exhausted until 2000-02-01 00:00:00 ["tokenring key grant monthly out 10"] [monthly daily]`,
+			"over":   `exhausted until 2000-02-01 00:00:00 ["tokenring key grant monthly over 40"] [monthly]`,
+			"locked": `locked until 2000-01-01 01:00:00 ["tokenring key grant daily locked 1" "tokenring key unlock daily locked"] [daily]`,
+			"it's":   `locked until 2000-01-01 00:30:00 ["tokenring key unlock login 'it'\\''s'"] [login]`,
+			"full":   `exhausted until 2000-01-01 00:15:00 ["tokenring key reset login full"] [login]`,
+			"-busy":  `exhausted ["tokenring key reset -- jobs -busy"] [jobs]`,
+			"fast":   `exhausted until 2000-01-01 00:01:00 ["tokenring key reset api fast"] [api]`,
+			"a\x00b": `exhausted [] [once]`,
+			"tried":  `shadow_denied [] [trial]`,
+			"banned": `banned until 2000-01-07 12:00:00 ["tokenring key unban once banned"] [once monthly]`,
+			"paused": `blocked until 2000-01-03 00:00:00 ["tokenring limits rm monthly --key paused --temporary"] [monthly]`,
 
-			"10.1.2.3":    `blocked: Blocked in api by an override ["tokenring limits rm api --key 10.0.0.0/8"] [api]`,
-			"203.0.113.7": `banned: Banned from login with the network 203.0.113.0/24, without an end ["tokenring key unban login 203.0.113.0/24"] [login]`,
-			"2001:db8::1": `exhausted: Rate limited in once, which never refills ["tokenring key reset once 2001:db8::/64"] [once]`,
+			"10.1.2.3":    `blocked ["tokenring limits rm api --key 10.0.0.0/8"] [api]`,
+			"203.0.113.7": `banned ["tokenring key unban login 203.0.113.0/24"] [login]`,
+			"2001:db8::1": `exhausted ["tokenring key reset once 2001:db8::/64"] [once]`,
 		} {
-			if got := a.lookUp(key, ""); got.String() != want || !got.Complete {
+			got := a.lookUp(key, "")
+			golden.Text(t, key, got.Verdict.Summary)
+			if got.String() != want || !got.Complete {
 				t.Errorf("%q:\n%s, want\n%s", key, got, want)
 			}
 		}
@@ -201,7 +204,9 @@ func TestLookupWithoutAResponse(t *testing.T) {
 	a := newAudited(t, slog.LevelInfo, customerLimits)
 	a.request("PUT", "/v1/keys/once/ban?key=banned", "", http.Header{})
 	a.down = true
-	if got := a.lookUp("ann", ""); got.String() != "unknown: The usage in 9 limits is unknown [] []" || got.Complete || len(got.Unknown) != got.Searched {
+	got := a.lookUp("ann", "")
+	golden.Text(t, "", got.Verdict.Summary)
+	if got.String() != "unknown [] []" || got.Complete || len(got.Unknown) != got.Searched {
 		t.Errorf("%s: %s", got, got.body)
 	}
 	if got := a.lookUp("banned", ""); got.Verdict.State != keyBanned || got.Complete {
@@ -237,9 +242,11 @@ func TestLookupOfManyLimitsIsOneBatch(t *testing.T) {
 func TestLookupRefusesBadQueries(t *testing.T) {
 	a := newAudited(t, slog.LevelInfo, customerLimits)
 	for query, want := range map[string]string{
-		"": "key: expected one", "key=a&key=b": "key: expected one", "key=a&limit=api": "unknown parameter", "key=a&plan=gold": "no limit has the plan",
+		"": "key:", "key=a&key=b": "key:", "key=a&limit=api": `\"limit\"`, "key=a&plan=gold": "gold",
 	} {
-		if status, got := a.request("GET", "/v1/keys?"+query, "", http.Header{}); status != http.StatusBadRequest || !strings.Contains(got, want) {
+		status, got := a.request("GET", "/v1/keys?"+query, "", http.Header{})
+		golden.Text(t, query, got)
+		if status != http.StatusBadRequest || !strings.Contains(got, want) {
 			t.Errorf("%q: %d %s, want 400 and %q", query, status, got, want)
 		}
 	}

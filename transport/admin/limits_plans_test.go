@@ -1,11 +1,11 @@
 package admin
 
 import (
-	"encoding/json"
 	"log/slog"
 	"maps"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -154,9 +154,8 @@ func TestOverviewShowsPlansAndExpiry(t *testing.T) {
 		l.Expiring != 2 || l.Expired != 1 || l.NextExpiry != "2098-01-01T00:00:00Z" {
 		t.Errorf("saas is %+v", l)
 	}
-	if advice, _ := json.Marshal(o.Advice); !strings.Contains(string(advice), "own parameters (5 in the last five minutes; limits: saas)") {
-		t.Errorf("the advice is %s", advice)
-	}
+	onPlans := slices.DeleteFunc(o.Advice, func(a Advice) bool { return !strings.Contains(a.Text, "saas") })
+	wantAdvice(t, "unknown plans", onPlans, "warning callers (5 ")
 	// An override expires without an edit.
 	later := (&reportCollector{}).cachedLimitOf(set, "saas").at(time.Date(2098, 6, 1, 0, 0, 0, 0, time.UTC))
 	if later.Expiring != 1 || later.Expired != 2 || later.NextExpiry != "2099-01-01T00:00:00Z" {

@@ -40,10 +40,11 @@ func TestLimitsAndKeys(t *testing.T) {
 		builtIn = `{"name":"default","rate":"1/s","burst":10,"version":0,"origin":"built-in"}`
 		left    = `,"retry_after_ms":0,"reset_after_ms":-1,"degraded":false,"node":"node-1"}`
 	)
+	manyFaults := "{" + strings.Repeat("[],", 23) + "}"
 	for _, c := range []struct {
 		method, path, body string
 		status             int
-		want               string // "edited" stands for the version, origin, node and time of an edit
+		want               string // "edited" stands for the version, origin, node and time of an edit. The golden file has the messages of errors
 	}{
 		{"GET", "/v1/limits", "", 200, `{"limits":[{"name":"api","rate":"0","burst":20,"version":0,"origin":"file","overrides":[` + vip + `]},` + builtIn + `]}`},
 		{"GET", "/v1/limits/default", "", 200, builtIn},
@@ -59,31 +60,33 @@ func TestLimitsAndKeys(t *testing.T) {
 			`,"override":"k","rule":{"parameters":"rate 0, burst 100, by an override","limit":{"rate":"0","burst":30,edited},"override":{"key":"k","rate":"0","burst":100,edited}}` + allowedInAPI},
 		{"DELETE", "/v1/keys/api?key=k", "", 200, `{"allowed":true,"limit":"api","key":"k","burst":100,"remaining":100,"retry_after_ms":0,"reset_after_ms":0,"degraded":false,"node":"node-1","override":"k","count":1,"unlocked":0,"erased":15}`},
 		{"DELETE", "/v1/limits/api/overrides?key=k", "", 200, `{"name":"api","key":"k","deleted":true,"dropped":["0, burst 100"]}`},
-		{"DELETE", "/v1/limits/api/overrides?key=k", "", 404, `{"error":{"code":"not_found","message":"limit \"api\" has no override for the key \"k\""}}`},
+		{"DELETE", "/v1/limits/api/overrides?key=k", "", 404, `{"error":{"code":"not_found"}}`},
 		{"DELETE", "/v1/limits/api", "", 200, `{"name":"api","deleted":true,"dropped":["0, burst 30","key \"vip\": 0, burst 50"]}`},
-		{"GET", "/v1/limits/api", "", 404, `{"error":{"code":"unknown_limit","message":"limit \"api\" is not defined"}}`},
-		{"GET", "/v1/keys/api?key=k", "", 404, `{"error":{"code":"unknown_limit","message":"limit \"api\" is not defined"}}`},
+		{"GET", "/v1/limits/api", "", 404, `{"error":{"code":"unknown_limit"}}`},
+		{"GET", "/v1/keys/api?key=k", "", 404, `{"error":{"code":"unknown_limit"}}`},
 		{"PUT", "/v1/limits", "limits:\n- name: new\n  rate: 1/s\n", 200, `{"limits":[` + builtIn + `,{"name":"new","rate":"1/s","burst":1,edited}]}`},
 		{"PUT", "/v1/limits?prune=true", `{"limits":[]}`, 200, `{"limits":[` + builtIn + `],"dropped":["new: 1/s, burst 1"]}`},
 
-		{"PUT", "/v1/limits/api", `{"rate":"fast"}`, 400, `{"error":{"code":"invalid_argument","message":"rate: \"fast\" is not a rate: expected N/s, N/m, N/h, N/d or N/15m (any duration above zero), N from 1 on, or 0 for never","reason":"invalid_fields","fields":["rate"]}}`},
-		{"PUT", "/v1/limits?prun=true", `{"limits":[]}`, 400,
-			`{"error":{"code":"invalid_argument","message":"\"prun\" is not a parameter: expected prune=true or prune=false"}}`},
-		{"PUT", "/v1/limits?prune=yes", `{"limits":[]}`, 400, `{"error":{"code":"invalid_argument","message":"prune: \"yes\" is not a boolean: expected true or false"}}`},
-		{"PUT", "/v1/limits/default?key=k", `{"rate":"1/s"}`, 400, `{"error":{"code":"invalid_argument","message":"a limit has no parameters: expected /v1/limits/NAME, or /v1/limits/NAME/overrides?key=KEY"}}`},
-		{"GET", "/v1/keys/default", "", 400, `{"error":{"code":"invalid_argument","message":"key: expected one in the query, ?key=KEY, of 1 to 1024 bytes of UTF-8"}}`},
-		{"DELETE", "/v1/keys/default?key=a&key=%zz", "", 400, `{"error":{"code":"invalid_argument","message":"key: expected one in the query, ?key=KEY, of 1 to 1024 bytes of UTF-8"}}`},
-		{"PUT", "/v1/limits/default", "\n", 400, `{"error":{"code":"invalid_argument","message":"the body is empty: expected JSON such as {\"rate\":\"10/s\",\"burst\":20}"}}`},
-		{"PUT", "/v1/limits/default", strings.Repeat(" ", maxLimitsBody+1), 413, `{"error":{"code":"body_too_large","message":"the body is too large: expected at most 16777216 bytes"}}`},
-		{"PUT", "/v1/limits/default", "{" + strings.Repeat("[],", 23) + "}", 400, `{"error":{"code":"invalid_argument","message":"` +
-			strings.Repeat("is not a field: expected name, rate, burst, quota, timezone, concurrent, hold, window, unlimited, on_failure, identify, secret, shadow, max_wait, lockout, max_pause, colocate_with, plans, plan_from, anchor_day, keep_usage, notify_at, overrides; ", 20) + `and 4 more"}}`},
-		{"DELETE", "/v1/limits", "", 405, `{"error":{"code":"method_not_allowed","message":"DELETE is not allowed here, but GET, HEAD, PUT"}}`},
+		{"PUT", "/v1/limits/api", `{"rate":"fast"}`, 400, `{"error":{"code":"invalid_argument","reason":"invalid_fields","fields":["rate"]}}`},
+		{"PUT", "/v1/limits?prun=true", `{"limits":[]}`, 400, `{"error":{"code":"invalid_argument"}}`},
+		{"PUT", "/v1/limits?prune=yes", `{"limits":[]}`, 400, `{"error":{"code":"invalid_argument"}}`},
+		{"PUT", "/v1/limits/default?key=k", `{"rate":"1/s"}`, 400, `{"error":{"code":"invalid_argument"}}`},
+		{"GET", "/v1/keys/default", "", 400, `{"error":{"code":"invalid_argument"}}`},
+		{"DELETE", "/v1/keys/default?key=a&key=%zz", "", 400, `{"error":{"code":"invalid_argument"}}`},
+		{"PUT", "/v1/limits/default", "\n", 400, `{"error":{"code":"invalid_argument"}}`},
+		{"PUT", "/v1/limits/default", strings.Repeat(" ", maxLimitsBody+1), 413, `{"error":{"code":"body_too_large"}}`},
+		{"PUT", "/v1/limits/default", manyFaults, 400, `{"error":{"code":"invalid_argument"}}`},
+		{"DELETE", "/v1/limits", "", 405, `{"error":{"code":"method_not_allowed"}}`},
 	} {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest(c.method, here+c.path, strings.NewReader(c.body)))
-		got := edited.ReplaceAllString(strings.TrimSpace(w.Body.String()), "edited")
+		label := fmt.Sprintf("%s %s %.20s", c.method, c.path, c.body)
+		got := edited.ReplaceAllString(strings.TrimSpace(cutMessage(t, label, w.Body.String())), "edited")
 		if w.Code != c.status || got != c.want {
 			t.Errorf("%s %s %.200s: %d\n%s\nwant %d\n%s", c.method, c.path, c.body, w.Code, got, c.status, c.want)
+		}
+		if listed := strings.Count(w.Body.String(), "; "); c.body == manyFaults && listed != 20 {
+			t.Errorf("%d of 24 faults are listed, want 20", listed)
 		}
 	}
 }

@@ -106,7 +106,7 @@ func TestOverviewAddsUpAllNodes(t *testing.T) {
 	if half, slowest := o.Median[0], o.Slowest[0]; half > 1e-6 || slowest > 1e-6 {
 		t.Errorf("half took %v and 99 of 100 took %v, want 1 µs at most", half, slowest)
 	}
-	if got, want := o.Missing, []Missing{{"c", "its version is too old to report statistics"}, {"f", "connect: refused"}}; !reflect.DeepEqual(got, want) {
+	if got, want := o.Missing, []Missing{{"c", report.ErrTooOld.Error()}, {"f", "connect: refused"}}; !reflect.DeepEqual(got, want) {
 		t.Errorf("missing are %v, want %v", got, want)
 	}
 	var top Top
@@ -138,9 +138,11 @@ func TestShadowDenials(t *testing.T) {
 	r["a"] = report.Report{}
 	read(t, overviewOf(t, r), "/v1/top?limit=idle", &top)
 	read(t, overviewOf(t, r), "/v1/overview", &o)
-	if !slices.Contains(top.ShadowMissing, "a") || !strings.Contains(fmt.Sprint(o.Advice), "too old to report shadow denials") {
-		t.Errorf("beside an older node, top is %+v and the advice %v", top, o.Advice)
+	if !slices.Contains(top.ShadowMissing, "a") {
+		t.Errorf("beside an older node, top is %+v", top)
 	}
+	onShadow := slices.DeleteFunc(o.Advice, func(a Advice) bool { return !strings.Contains(a.Text, "shadow") })
+	wantAdvice(t, "beside an older node", onShadow, "ok versions")
 }
 
 func TestDeletedLimitIsMarked(t *testing.T) {
@@ -165,15 +167,15 @@ func TestAdviceWithRedis(t *testing.T) {
 func TestTopRefusals(t *testing.T) {
 	h := overviewOf(t, reporting{})
 	for path, want := range map[string]string{
-		"/v1/top":                      `400 {"error":{"code":"invalid_argument","message":"limit: expected one in the query, ?limit=NAME"}}`,
-		"/v1/top?limit=api&key=x":      `400 {"error":{"code":"invalid_argument","message":"unknown parameter \"key\": expected limit or by","reason":"invalid_fields","unknown_fields":["key"]}}`,
-		"/v1/top?limit=api&by=x":       `400 {"error":{"code":"invalid_argument","message":"by: \"x\" is unknown: expected denied or checks"}}`,
-		"/v1/top?limit=api&limit=idle": `400 {"error":{"code":"invalid_argument","message":"limit: given 2 times: expected it once"}}`,
-		"/v1/top?limit=apo":            `404 {"error":{"code":"unknown_limit","message":"limit \"apo\" is not defined"}}`,
-		"/v1/top?limit=inline":         `200 {"limit":"inline","keys":[],"missing":[{"node":"c","why":"its version is too old to report statistics"},{"node":"f","why":"connect: refused"},{"node":"e","why":"it is dead"}],"shadow_keys":[]}`,
+		"/v1/top":                      `400 {"error":{"code":"invalid_argument"}}`,
+		"/v1/top?limit=api&key=x":      `400 {"error":{"code":"invalid_argument","reason":"invalid_fields","unknown_fields":["key"]}}`,
+		"/v1/top?limit=api&by=x":       `400 {"error":{"code":"invalid_argument"}}`,
+		"/v1/top?limit=api&limit=idle": `400 {"error":{"code":"invalid_argument"}}`,
+		"/v1/top?limit=apo":            `404 {"error":{"code":"unknown_limit"}}`,
+		"/v1/top?limit=inline":         `200 {"limit":"inline","keys":[],"missing":[{"node":"c","why":"` + report.ErrTooOld.Error() + `"},{"node":"f","why":"connect: refused"},{"node":"e","why":"it is dead"}],"shadow_keys":[]}`,
 	} {
 		w := ask(h, http.MethodGet, path)
-		if got := fmt.Sprintf("%d %s", w.Code, strings.TrimSpace(w.Body.String())); got != want {
+		if got := fmt.Sprintf("%d %s", w.Code, strings.TrimSpace(cutMessage(t, path, w.Body.String()))); got != want {
 			t.Errorf("%s: %s, want %s", path, got, want)
 		}
 	}
@@ -232,62 +234,55 @@ func TestAdvice(t *testing.T) {
 		what  string
 		all   []nodeReport
 		nodes []NodeFigures
-		want  []string // the beginnings of level and text
+		want  []string // see wantAdvice
 	}{
 		{"all well", []nodeReport{{"a", well, nil}, {"b", well, nil}}, []NodeFigures{a, b}, nil},
 		{"one node alone", []nodeReport{{"a", with(func(r *report.Report) { r.Copied = 0 }), nil}}, []NodeFigures{a}, nil},
 
 		{"killed a moment ago", []nodeReport{{"a", well, nil}, {"b", report.Report{}, silent}, {"c", well, nil}}, []NodeFigures{a, node("b", "suspect"), c},
-			[]string{"ok b is not responding"}},
-		{"killed", []nodeReport{{"a", well, nil}, {"c", well, nil}}, []NodeFigures{a, node("b", "dead"), c}, []string{"warning Dead nodes: b."}},
+			[]string{"ok members b is"}},
+		{"killed", []nodeReport{{"a", well, nil}, {"c", well, nil}}, []NodeFigures{a, node("b", "dead"), c}, []string{"warning dead-members b."}},
 		{"killed while it was asked", []nodeReport{{"a", well, nil}, {"b", report.Report{}, silent}, {"c", well, nil}}, []NodeFigures{a, node("b", "dead"), c},
-			[]string{"warning Dead nodes: b."}},
+			[]string{"warning dead-members b."}},
 		{"stopped while it was asked", []nodeReport{{"a", well, nil}, {"b", report.Report{}, silent}}, []NodeFigures{a}, nil},
-		{"one is left", []nodeReport{{"a", well, nil}}, []NodeFigures{a, node("b", "dead")}, []string{"warning Dead nodes: b.", "warning Only a is left"}},
+		{"one is left", []nodeReport{{"a", well, nil}}, []NodeFigures{a, node("b", "dead")}, []string{"warning dead-members b.", "warning dead-members Only a"}},
 		{"not reached", []nodeReport{{"a", well, nil}, {"b", report.Report{}, silent}}, []NodeFigures{a, longSilent},
-			[]string{"warning b is a cluster member but does not respond to this node, so its statistics are missing here: no answer."}},
+			[]string{"warning members no answer"}},
 		{"starting", []nodeReport{{"a", well, nil}, {"b", unready(3), nil}, {"c", unready(3), nil}}, []NodeFigures{a, node("b", "joining"), c},
-			[]string{"ok b is starting", "ok c is starting"}},
-		{"does not get ready", []nodeReport{{"a", well, nil}, {"b", unready(90), nil}}, []NodeFigures{a, node("b", "joining")}, []string{"warning b is not ready: waiting for 3 of 10"}},
-		{"leaving", []nodeReport{{"a", well, nil}, {"b", unready(3600), nil}}, []NodeFigures{a, node("b", "leaving")}, []string{"ok b is shutting down"}},
-		{"connections", []nodeReport{{"a", with(func(r *report.Report) { r.Warning = "b cannot connect" }), nil}}, []NodeFigures{a}, []string{"warning a: b cannot connect."}},
+			[]string{"ok members b is", "ok members c is"}},
+		{"does not get ready", []nodeReport{{"a", well, nil}, {"b", unready(90), nil}}, []NodeFigures{a, node("b", "joining")}, []string{"warning members waiting for 3 of 10"}},
+		{"leaving", []nodeReport{{"a", well, nil}, {"b", unready(3600), nil}}, []NodeFigures{a, node("b", "leaving")}, []string{"ok members b is"}},
+		{"connections", []nodeReport{{"a", with(func(r *report.Report) { r.Warning = "b cannot connect" }), nil}}, []NodeFigures{a}, []string{"warning links a: b cannot connect"}},
 		{"connections of two", []nodeReport{{"a", with(func(r *report.Report) { r.Warning = "c is not reached" }), nil}, {"b", with(func(r *report.Report) { r.Warning = "c is not reached" }), nil}},
-			[]NodeFigures{a, b}, []string{"warning a, b: c is not reached."}},
-		{"no UDP", []nodeReport{{"a", with(func(r *report.Report) { r.OverTCP = 1 }), nil}}, []NodeFigures{a}, []string{"ok Gossip from a gets responses only over TCP"}},
+			[]NodeFigures{a, b}, []string{"warning links a, b: c is not reached"}},
+		{"no UDP", []nodeReport{{"a", with(func(r *report.Report) { r.OverTCP = 1 }), nil}}, []NodeFigures{a}, []string{"ok links TCP"}},
 
 		{"upgrade", []nodeReport{{"a", well, nil}, {"b", with(func(r *report.Report) { r.Version = "v1.1.0" }), nil}, {"c", report.Report{}, report.ErrTooOld}},
-			[]NodeFigures{a, b, c}, []string{"ok The version on c is too old", "ok The nodes run different versions: v1.0.0 on a; v1.1.0 on b."}},
-		{"copies", []nodeReport{{"a", with(func(r *report.Report) { r.Copied = 4 }), nil}}, []NodeFigures{a}, []string{"ok Replication is 40% complete"}},
-		{"late copies", []nodeReport{{"a", with(func(r *report.Report) { r.Lag = 12 }), nil}}, []NodeFigures{a}, []string{"ok Replication lag is up to 12 seconds"}},
+			[]NodeFigures{a, b, c}, []string{"ok versions on c", "ok versions v1.0.0 on a; v1.1.0 on b"}},
+		{"copies", []nodeReport{{"a", with(func(r *report.Report) { r.Copied = 4 }), nil}}, []NodeFigures{a}, []string{"ok replication 40%"}},
+		{"late copies", []nodeReport{{"a", with(func(r *report.Report) { r.Lag = 12 }), nil}}, []NodeFigures{a}, []string{"ok replication 12 seconds"}},
 
-		{"degraded for a moment", []nodeReport{{"a", degraded(7, 3, 0), nil}}, []NodeFigures{a}, []string{"ok Checks were briefly degraded: 10"}},
+		{"degraded for a moment", []nodeReport{{"a", degraded(7, 3, 0), nil}}, []NodeFigures{a}, []string{"ok degraded 10"}},
 		{"degraded by two nodes", []nodeReport{{"a", degraded(1, 0, 1, 0, 1, 0), nil}, {"b", degraded(0, 1, 0, 1, 0, 0), nil}}, []NodeFigures{a, b},
-			[]string{"warning Checks keep being degraded: 5"}},
+			[]string{"warning degraded 5"}},
 		{"degraded long ago", []nodeReport{{"a", degraded(append([]int{9}, make([]int, recentSteps)...)...), nil}}, []NodeFigures{a}, nil},
 
 		{"no room", []nodeReport{{"a", trouble(report.Dropped, 5), nil}, {"b", trouble(report.Dropped, 2), nil}}, []NodeFigures{a, b},
-			[]string{"warning Buckets were evicted for lack of capacity, so their keys lost usage (7 in the last five minutes, on a, b)."}},
+			[]string{"warning capacity (7"}},
 		{"limits file", []nodeReport{{"a", trouble(report.FileRefused, 1), nil}}, []NodeFigures{a},
-			[]string{"warning The changed limits file is invalid, so the previous limits stay in force (on a)."}},
+			[]string{"warning files (on a)"}},
 		{"limits for Envoy", []nodeReport{{"a", trouble(report.EnvoyRefused, 1), nil}}, []NodeFigures{a},
-			[]string{"warning The changed Envoy rules are invalid, so the previous rules stay in force (on a)."}},
+			[]string{"warning files (on a)"}},
 		{"invalid Envoy rules from the start", []nodeReport{{"a", with(func(r *report.Report) {
 			r.Troubles, r.EnvoyRules = map[string]int{report.EnvoyRefused: 1}, report.RulesMissing
-		}), nil}}, []NodeFigures{a}, []string{"warning No valid Envoy rules are loaded on a"}},
+		}), nil}}, []NodeFigures{a}, []string{"warning files on a"}},
 		{"unready without Envoy rules", []nodeReport{{"a", with(func(r *report.Report) { r.Up, r.NotReady, r.EnvoyRules = 3, "no domain", report.RulesEmpty }), nil}},
-			[]NodeFigures{a}, []string{"warning a is not ready: no domain.", "warning The Envoy configuration on a has no rules"}},
+			[]NodeFigures{a}, []string{"warning members no domain", "warning files on a"}},
 		{"undefined limits", []nodeReport{{"a", with(func(r *report.Report) {
 			r.Troubles, r.Undefined = map[string]int{report.UnknownLimit: 3}, map[string]int{"a\nb": 1, "lgin": 2}
-		}), nil}}, []NodeFigures{a}, []string{`warning Checks failed because they name an undefined limit: "lgin", "a\nb" (3 in`}},
+		}), nil}}, []NodeFigures{a}, []string{`warning callers "lgin", "a\nb" (3`}},
 	} {
-		got := advise(test.all, test.nodes, false)
-		ok := len(got) == len(test.want)
-		for i := range min(len(got), len(test.want)) {
-			ok = ok && strings.HasPrefix(got[i].Level+" "+got[i].Text, test.want[i]) && got[i].Do != ""
-		}
-		if !ok {
-			t.Errorf("%s: %+v, want %q", test.what, got, test.want)
-		}
+		wantAdvice(t, test.what, advise(test.all, test.nodes, false), test.want...)
 	}
 }
 

@@ -117,14 +117,14 @@ func TestPlainText(t *testing.T) {
 			{"::ffff:127.0.0.1", false, 200, ""},
 			{"127.0.0.1", true, 200, ""},
 			{"192.0.2.1", true, 200, ""},
-			{"192.0.2.1", false, 400, `{"error":{"code":"tls_required","message":"this port requires TLS from other machines: expected https"}}` + "\n"},
+			{"192.0.2.1", false, 400, `{"error":{"code":"tls_required"}}` + "\n"},
 		} {
 			conn := l.dial(c.from)
 			if c.secured {
 				// In the time of the bubble, the certificate is not valid yet.
 				conn = tls.Client(conn, &tls.Config{InsecureSkipVerify: true})
 			}
-			if status, body := get(t, conn); status != c.status || body != c.body {
+			if status, body := get(t, conn); status != c.status || cutMessage(t, "", body) != c.body {
 				t.Errorf("%s, TLS %v: %d %q, want %d %q", c.from, c.secured, status, body, c.status, c.body)
 			}
 		}

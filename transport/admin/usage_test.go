@@ -20,6 +20,7 @@ import (
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/usage"
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/transport/identity"
 )
 
@@ -61,18 +62,21 @@ func TestUsage(t *testing.T) {
 			`"complete":false,"incomplete":[{"reason":"unreachable","node":"n","partitions":2,"message":"why"}],` +
 			`"gaps":[{"reason":"crash","from":"2027-01-17T00:00:00Z","to":null,"partitions":3}],"progress":0.5}`},
 		{"nobody", 404, `{"error":{"code":"unknown_limit"`},
-		{"api?period=last", 400, invalid + `period: \"last\" is not a period: expected current or previous`},
-		{"api?period=current&period=previous", 400, invalid + "period: given 2 times"},
-		{"api?keys=a", 400, invalid + `unknown parameter \"keys\": expected period, above, key or cursor`},
-		{"api?key=", 400, invalid + "key: it is empty"},
-		{"api?above=0.8", 400, invalid + `above: \"0.8\" is not a whole percentage`},
-		{"api?above=", 400, invalid + `above: \"\" is not a whole percentage`},
+		{"api?period=last", 400, invalid + `period: \"last\"`},
+		{"api?period=current&period=previous", 400, invalid + "period: "},
+		{"api?keys=a", 400, invalid + `unknown parameter \"keys\"`},
+		{"api?key=", 400, invalid + "key: "},
+		{"api?above=0.8", 400, invalid + `above: \"0.8\"`},
+		{"api?above=", 400, invalid + `above: \"\"`},
 		{"api?cursor=%zz", 400, invalid + "query: "},
 	} {
 		r, w := httptest.NewRequest("GET", here+"/v1/usage/"+c.path, nil), httptest.NewRecorder()
 		r.Header.Set("Authorization", "Bearer reads-everything")
 		if h.ServeHTTP(w, r); w.Code != c.status || !strings.HasPrefix(w.Body.String(), c.body) {
 			t.Errorf("%s: %d %s, expected %d %s", c.path, w.Code, w.Body, c.status, c.body)
+		}
+		if c.status == 400 && !strings.Contains(c.path, "%zz") { // package url words that error
+			golden.Text(t, c.path, w.Body.String())
 		}
 	}
 }
@@ -147,7 +151,7 @@ func newGapPort(t *testing.T) *gapPort {
 }
 
 // expect sends "METHOD path body" from another machine, and checks that the response has a status and contains a text.
-func (p *gapPort) expect(t *testing.T, token, request string, status int, text string) {
+func (p *gapPort) expect(t *testing.T, token, request string, status int, text string) (body string) {
 	t.Helper()
 	parts := strings.SplitN(request+" ", " ", 3)
 	r, w := httptest.NewRequest(parts[0], here+parts[1], strings.NewReader(parts[2])), httptest.NewRecorder()
@@ -155,15 +159,17 @@ func (p *gapPort) expect(t *testing.T, token, request string, status int, text s
 	if Handler(p.config).ServeHTTP(w, r); w.Code != status || !strings.Contains(w.Body.String(), text) {
 		t.Errorf("%.80s: %d %s, expected %d %s", request, w.Code, w.Body, status, text)
 	}
+	return w.Body.String()
 }
 
 const acceptG1 = `PUT /v1/gaps/g1/accepted {"reason":"it is gone"}`
 
 func TestAGapIsListedUntilItIsAccepted(t *testing.T) {
 	p := newGapPort(t)
-	p.expect(t, "reads-everything", "GET /v1/gaps", http.StatusOK,
+	list := p.expect(t, "reads-everything", "GET /v1/gaps", http.StatusOK,
 		`{"gaps":[{"reason":"silent","from":"2027-01-17T12:00:00Z","to":null,"partitions":3,"node":"n","id":"g1","limits":["api"],`+
-			`"message":"node n: some usage may be missing, since the node became unreachable and may have kept counting checks","remedy":"The node may still be running`)
+			`"message":"node n: `)
+	golden.Text(t, "", list)
 	p.expect(t, "administrates-all", acceptG1, http.StatusOK, `"to":"2027-01-17T13:00:00Z","partitions":3,"node":"n","id":"g1",`+
 		`"accepted":true,"accepted_at":"2027-01-17T13:00:00Z","accepted_by":"operator","accepted_for":"it is gone"}`)
 	p.expect(t, "reads-everything", "GET /v1/gaps", http.StatusOK, `{"gaps":[]}`)
@@ -191,20 +197,21 @@ func TestARefusedAcceptanceChangesNothing(t *testing.T) {
 	p.gaps = append(p.gaps, usage.Interval{ID: "g2", Reason: usage.Pending})
 	p.expect(t, "reads-everything", acceptG1, http.StatusForbidden, "permission_denied")
 	p.expect(t, "nobody-has-this-one", acceptG1, http.StatusUnauthorized, "")
-	p.expect(t, "administrates-all", `PUT /v1/gaps/g9/accepted {"reason":"why"}`, http.StatusNotFound, `accept gap \"g9\": there is no such gap`)
+	p.expect(t, "administrates-all", `PUT /v1/gaps/g9/accepted {"reason":"why"}`, http.StatusNotFound, `accept gap \"g9\": `+usage.ErrNoGap.Error())
+	p.expect(t, "administrates-all", `PUT /v1/gaps/g2/accepted {"reason":"why"}`, http.StatusBadRequest, usage.ErrNotFinal.Error())
 	withReason := func(bytes int) string { return `g1/accepted {"reason":"` + strings.Repeat("x", bytes) + `"}` }
 	for request, problem := range map[string]string{
-		"g1/accepted":                               "the body has no reason",
-		`g1/accepted {"reason":5}`:                  "the body has no reason",
-		"g1/accepted {}":                            "the body has no reason",
-		`g1/accepted {"reason":" "}`:                "reason: it is empty",
-		`g1/accepted {"reason":"a","dry_run":true}`: `unknown field \"dry_run\"`,
-		withReason(257):                             "expected at most 256",
-		withReason(maxAcceptance):                   "more than 4 KiB: expected a reason of at most 256 bytes",
-		`g1/accepted?force=1 {"reason":"a"}`:        `unknown parameter \"force\": expected none`,
-		`g2/accepted {"reason":"why"}`:              "its usage may still arrive",
+		"g1/accepted":                               "reason",
+		`g1/accepted {"reason":5}`:                  "reason",
+		"g1/accepted {}":                            "reason",
+		`g1/accepted {"reason":" "}`:                "reason:",
+		`g1/accepted {"reason":"a","dry_run":true}`: `\"dry_run\"`,
+		withReason(257):                             "256",
+		withReason(maxAcceptance):                   "4 KiB",
+		`g1/accepted?force=1 {"reason":"a"}`:        `\"force\"`,
 	} {
-		p.expect(t, "administrates-all", "PUT /v1/gaps/"+request, http.StatusBadRequest, problem)
+		body := p.expect(t, "administrates-all", "PUT /v1/gaps/"+request, http.StatusBadRequest, problem)
+		golden.Text(t, fmt.Sprintf("%.44s (%d bytes)", request, len(request)), body)
 	}
 	if p.gaps[0].Accepted.At != 0 || strings.Contains(p.log.String(), "gap.accept") {
 		t.Errorf("the gap is %+v, and the audit log is %s", p.gaps[0], &p.log)
@@ -214,7 +221,7 @@ func TestARefusedAcceptanceChangesNothing(t *testing.T) {
 func TestAnAcceptanceThatIsNotSavedFailsAndIsAudited(t *testing.T) {
 	p := newGapPort(t)
 	p.notSaved = true
-	p.expect(t, "administrates-all", acceptG1, http.StatusServiceUnavailable, "a restart may reopen it")
+	p.expect(t, "administrates-all", acceptG1, http.StatusServiceUnavailable, usage.ErrNotSaved.Error())
 	if !strings.Contains(p.log.String(), "gap.accept") {
 		t.Errorf("the audit log is %q", &p.log)
 	}
