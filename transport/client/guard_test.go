@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/transport/identity"
 )
 
@@ -40,12 +41,12 @@ var guarded = []struct {
 		"x-ratelimit-limit": "20", "x-ratelimit-remaining": "1", "x-ratelimit-reset": "1",
 		"ratelimit-policy": `"api";q=20`, "ratelimit": `"api";r=1;t=1`,
 	}},
-	{limit: "banned", status: 429, code: codes.ResourceExhausted, body: `"code":"rate_limited","message":"too many requests: try again in 2 s"`,
+	{limit: "banned", status: 429, code: codes.ResourceExhausted, body: `"code":"rate_limited"`,
 		retry: 1500 * time.Millisecond, headers: map[string]string{
 			"x-ratelimit-limit": "20", "x-ratelimit-remaining": "1", "x-ratelimit-reset": "12",
 			"ratelimit-policy": `"banned";q=20`, "ratelimit": `"banned";r=1;t=2`, "retry-after": "2",
 		}},
-	{limit: "never", status: 429, code: codes.ResourceExhausted, body: `"message":"too many requests"`, headers: map[string]string{
+	{limit: "never", status: 429, code: codes.ResourceExhausted, body: `"code":"rate_limited"`, headers: map[string]string{
 		"x-ratelimit-limit": "20", "x-ratelimit-remaining": "1", "ratelimit-policy": `"never";q=20`, "ratelimit": `"never";r=1`,
 	}},
 	{limit: "partners", status: 200},
@@ -84,6 +85,9 @@ func TestMiddleware(t *testing.T) {
 		h.ServeHTTP(w, httptest.NewRequest("GET", "/", nil))
 		if w.Code != test.status || ran != (test.status == 200) || !strings.Contains(w.Body.String(), test.body) {
 			t.Errorf("%s: %d %s, handler ran: %v, want %d", test.limit, w.Code, w.Body, ran, test.status)
+		}
+		if test.status == http.StatusTooManyRequests {
+			golden.Text(t, test.limit, w.Body.String())
 		}
 		if got := limitHeaders(w.Header()); !maps.Equal(got, test.headers) {
 			t.Errorf("%s: headers %v, want %v", test.limit, got, test.headers)
@@ -157,7 +161,9 @@ func TestWrongSettingsOfAGuard(t *testing.T) {
 		}
 	}
 	defer func() {
-		if message, _ := recover().(string); !strings.Contains(message, `"5/minute" is not the name of a limit`) {
+		message, _ := recover().(string)
+		golden.Text(t, "a rate in place of a name", message)
+		if !strings.Contains(message, `"5/minute"`) {
 			t.Errorf("a rate in place of a name: %q", message)
 		}
 	}()
@@ -282,8 +288,10 @@ func TestUncheckedRequests(t *testing.T) {
 		if got := c.Unchecked(); got != passed {
 			t.Errorf("policy %d: %d are counted, want %d", policy, got, passed)
 		}
-		if text := logged.String(); strings.Count(text, "\n") != 1 || !strings.Contains(text, "no such limit: define it in the limits file") {
+		if text := logged.String(); strings.Count(text, "\n") != 1 || !strings.Contains(text, "tokenring limits set") {
 			t.Errorf("policy %d logged %q, want one line with what to do", policy, text)
 		}
+		_, message, _ := strings.Cut(logged.String(), " msg=")
+		golden.Text(t, fmt.Sprint("status ", want), message)
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/ownership"
 	"github.com/tokenring/tokenring/node/protocol"
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/test/support/memnet"
 	"github.com/tokenring/tokenring/transport/client"
 	"github.com/tokenring/tokenring/transport/grpcapi"
@@ -150,18 +151,25 @@ func TestHopelessWaitsForSeveralLimits(t *testing.T) {
 		synctest.Wait()
 		begin, hasty := time.Now(), call(200)
 		hasty.MaxWait = time.Second
-		for text, check := range map[string]client.Check{
-			`"tokens": the tokens will never come: the cost of 501 exceeds the burst of 500`: call(501),
-			`"requests": the tokens will never come: the cost of 3 exceeds the burst of 2`: {
-				Limits: []string{"tokens", "requests"}, Costs: []int64{1, 3}, Key: "k",
-			},
-			`"tokens": the tokens would come too late`: hasty,
-			"not colocated: expected one key":          {Limits: []string{"tokens", "apart"}, Key: "k"},
-			"not colocated":                            {Limits: []string{"tokens", "requests"}, Keys: []string{"k", "other"}},
+		for name, test := range map[string]struct {
+			check client.Check
+			cause error // nil if the node refuses the check
+			part  string
+		}{
+			"too many tokens":   {call(501), client.ErrNever, `"tokens"`},
+			"too many requests": {client.Check{Limits: []string{"tokens", "requests"}, Costs: []int64{1, 3}, Key: "k"}, client.ErrNever, `"requests"`},
+			"hasty":             {hasty, client.ErrWaitTooLong, `"tokens"`},
+			"limits apart":      {client.Check{Limits: []string{"tokens", "apart"}, Key: "k"}, nil, "colocated"},
+			"keys apart":        {client.Check{Limits: []string{"tokens", "requests"}, Keys: []string{"k", "other"}}, nil, "colocated"},
 		} {
-			if _, err := c.WaitCheck(t.Context(), check); err == nil || !strings.Contains(err.Error(), text) || time.Since(begin) > 0 {
-				t.Errorf("%+v: %v after %v, expected %q at once", check, err, time.Since(begin), text)
+			_, err := c.WaitCheck(t.Context(), test.check)
+			if err == nil || !strings.Contains(err.Error(), test.part) || time.Since(begin) > 0 {
+				t.Errorf("%s: %v after %v, expected %s at once", name, err, time.Since(begin), test.part)
 			}
+			if test.cause != nil && !errors.Is(err, test.cause) {
+				t.Errorf("%s: %v, expected %v", name, err, test.cause)
+			}
+			golden.Error(t, name, err)
 		}
 	})
 }

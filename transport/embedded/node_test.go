@@ -20,6 +20,7 @@ import (
 
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/test/support/alloc"
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/test/support/long"
 	"github.com/tokenring/tokenring/test/support/testseed"
 	"github.com/tokenring/tokenring/transport/client"
@@ -151,22 +152,26 @@ func TestRunErrors(t *testing.T) {
 	used := prometheus.NewRegistry()
 	used.MustRegister(collectors.NewGoCollector())
 	for want, c := range map[string]embedded.Config{
-		`ID: "" is not a name`:                                {},
-		`ID: "inline" is reserved`:                            {ID: "inline"},
-		`Cluster: "shop eu" is not a name`:                    {ID: "a", Cluster: "shop eu"},
-		`Join: "shop-headless" is not a seed`:                 {ID: "a", Join: []string{"shop-headless"}},
-		`Advertise: "10.0.0.1:7946" has a port`:               {ID: "a", Advertise: "10.0.0.1:7946"},
-		"MaxKeys: -1 is below 0":                              {ID: "a", MaxKeys: -1},
-		`Backend: "memory" is unknown`:                        {ID: "a", Backend: "memory"},
-		"Backend: redis needs RedisURL":                       {ID: "a", Backend: embedded.BackendRedis},
-		"OnFailure: on_failure: redis needs":                  {ID: "a", OnFailure: limits.Redis},
-		"Limits: api: on_failure: redis needs":                {ID: "a", Limits: redis},
-		"Registry: it has metrics of the process":             {ID: "a", Registry: used},
+		`ID: ""`:                     {},
+		`ID: "inline"`:               {ID: "inline"},
+		`Cluster: "shop eu"`:         {ID: "a", Cluster: "shop eu"},
+		`Join: "shop-headless"`:      {ID: "a", Join: []string{"shop-headless"}},
+		`Advertise: "10.0.0.1:7946"`: {ID: "a", Advertise: "10.0.0.1:7946"},
+		"MaxKeys: -1":                {ID: "a", MaxKeys: -1},
+		`Backend: "memory"`:          {ID: "a", Backend: "memory"},
+		"Backend: redis":             {ID: "a", Backend: embedded.BackendRedis},
+		"OnFailure:":                 {ID: "a", OnFailure: limits.Redis},
+		"Limits: api:":               {ID: "a", Limits: redis},
+		"Registry:":                  {ID: "a", Registry: used},
 		"it is not ready: joining the cluster; 127.0.0.1:1: ": {ID: "a", Join: []string{"127.0.0.1:1"}},
 	} {
 		c.Gossip, c.Ports.Peer, c.Logger = "127.0.0.1:0", listen(), slog.New(slog.DiscardHandler)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		if _, err := embedded.Run(ctx, c); err == nil || !strings.Contains(err.Error(), want) {
+		_, err := embedded.Run(ctx, c)
+		if !strings.Contains(want, "127.0.0.1:1") { // the error of a connection depends on the system
+			golden.Error(t, want, err)
+		}
+		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %s", err, want)
 		}
 		cancel()

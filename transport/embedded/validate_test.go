@@ -4,6 +4,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -12,6 +13,7 @@ import (
 
 	"github.com/tokenring/tokenring/node/datadir"
 	"github.com/tokenring/tokenring/node/members"
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/transport/embedded"
 	"github.com/tokenring/tokenring/transport/identity"
@@ -91,8 +93,12 @@ func TestRedisModeWithoutJoinWarns(t *testing.T) {
 			ID: "a", Backend: c.backend, RedisURL: "redis://127.0.0.1:1", Join: c.join, Ports: embedded.Ports{Peer: peer},
 			Logger: slog.New(slog.NewTextHandler(&log, nil)),
 		}))
-		if warns := strings.Contains(log.String(), "without --join do not share bans"); warns != c.warns {
+		warning := regexp.MustCompile(`level=WARN .*--join.*`).FindString(log.String())
+		if strings.Contains(log.String(), "--join") != c.warns || (warning != "") != c.warns {
 			t.Errorf("%s with the seeds %q logs %q", c.backend, c.join, &log)
+		}
+		if c.warns {
+			golden.Text(t, "", warning)
 		}
 	}
 }

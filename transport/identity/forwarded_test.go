@@ -1,9 +1,12 @@
 package identity
 
 import (
+	"fmt"
 	"net/netip"
 	"strings"
 	"testing"
+
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 // If a trusted proxy does not name its client in a way that can be read, the client gets none of the trust
@@ -16,26 +19,26 @@ func TestUnidentifiedClients(t *testing.T) {
 	for _, c := range []struct {
 		name         string
 		forwardedFor []string
-		key, cause   string // cause is "" if the client is known
+		key, cause   string // cause is the entry or header at fault, or "" if the client is known
 		trusted      bool
 	}{
 		{"the proxy itself", nil, "127.0.0.1", "", true},
 		{"a client on the proxy's machine", []string{"127.0.0.1"}, "127.0.0.1", "", true},
 		{"a caller behind the proxy", []string{"192.0.2.77"}, "192.0.2.77", "", true},
 		{"a caller with quotes and a port", []string{`"192.0.2.77:4711"`}, "192.0.2.77", "", true},
-		{"unknown", []string{"unknown"}, "127.0.0.1", `X-Forwarded-For has "unknown" where`, false},
-		{"Unix socket", []string{"unix:"}, "127.0.0.1", `has "unix:" where`, false},
-		{"hidden", []string{"_hidden, 127.0.0.1"}, "127.0.0.1", `has "_hidden" where`, false},
-		{"unknown right of a caller", []string{"192.0.2.77, unknown"}, "127.0.0.1", `has "unknown" where`, false},
+		{"unknown", []string{"unknown"}, "127.0.0.1", `"unknown"`, false},
+		{"Unix socket", []string{"unix:"}, "127.0.0.1", `"unix:"`, false},
+		{"hidden", []string{"_hidden, 127.0.0.1"}, "127.0.0.1", `"_hidden"`, false},
+		{"unknown right of a caller", []string{"192.0.2.77, unknown"}, "127.0.0.1", `"unknown"`, false},
 		{"unknown left of a caller", []string{"unknown, 192.0.2.77"}, "192.0.2.77", "", true},
-		{"nothing", []string{""}, "127.0.0.1", "X-Forwarded-For is empty", false},
-		{"commas", []string{" ,", `""`}, "127.0.0.1", "X-Forwarded-For is empty", false},
-		{"an address that the client may have written", []string{"192.0.2.77, "}, "192.0.2.77", "has an empty entry behind", false},
-		{"loopback that the client may have written", []string{"127.0.0.1", ""}, "127.0.0.1", "has an empty entry behind", false},
-		{"an empty client behind two proxies", []string{", 127.0.0.1"}, "127.0.0.1", "begins with an empty entry", false},
-		{"an empty line before that of a proxy", []string{"", "127.0.0.1"}, "127.0.0.1", "begins with an empty entry", false},
+		{"nothing", []string{""}, "127.0.0.1", "X-Forwarded-For", false},
+		{"commas", []string{" ,", `""`}, "127.0.0.1", "X-Forwarded-For", false},
+		{"an address that the client may have written", []string{"192.0.2.77, "}, "192.0.2.77", "X-Forwarded-For", false},
+		{"loopback that the client may have written", []string{"127.0.0.1", ""}, "127.0.0.1", "X-Forwarded-For", false},
+		{"an empty client behind two proxies", []string{", 127.0.0.1"}, "127.0.0.1", "X-Forwarded-For", false},
+		{"an empty line before that of a proxy", []string{"", "127.0.0.1"}, "127.0.0.1", "X-Forwarded-For", false},
 		{"a stranger and a comma", []string{"203.0.113.9,"}, "203.0.113.9", "", false},
-		{"a very long word", []string{strings.Repeat("x", 5000)}, "127.0.0.1", `xxxx" where`, false},
+		{"a very long word", []string{strings.Repeat("x", 5000)}, "127.0.0.1", `xxxx"`, false},
 	} {
 		config := Config{TrustedProxies: mustPrefixes(t, "127.0.0.0/8"), TrustedCallers: mustPrefixes(t, "127.0.0.0/8,192.0.2.77")}
 		told := ""
@@ -48,6 +51,9 @@ func TestUnidentifiedClients(t *testing.T) {
 		got := New(config).Resolve(peer, c.forwardedFor)
 		if got.Key() != c.key || got.Trusted != c.trusted || !strings.Contains(told, c.cause) || (told == "") != (c.cause == "") {
 			t.Errorf("%s: %+v, told %q, want the key %s, trusted %t, told %q", c.name, got, told, c.key, c.trusted, c.cause)
+		}
+		if c.cause != "" {
+			golden.Text(t, c.name, told)
 		}
 		if c.cause != "" && got.Doubt == nil {
 			t.Errorf("%s: nothing says why the client is not trusted", c.name)
@@ -125,28 +131,28 @@ func TestClientHeaders(t *testing.T) {
 		values []string
 		passed bool
 		want   string // key
-		cause  string // why the client is not identified, "" if it is
+		cause  string // the entry or header at fault, or "" if the client is identified
 	}{
 		{"CF-Connecting-IP", []string{"203.0.113.9"}, false, "203.0.113.9", ""},
 		{"cf-connecting-ip", []string{"2001:db8:1:2::3"}, false, "2001:db8:1:2::/64", ""},
-		{"True-Client-IP", []string{"somebody"}, false, "10.0.0.1", `True-Client-IP has "somebody" where an address should be`},
-		{"CF-Connecting-IP", nil, true, "10.0.0.1", "CF-Connecting-IP is missing, though a proxy has passed the request on"},
+		{"True-Client-IP", []string{"somebody"}, false, "10.0.0.1", `"somebody"`},
+		{"CF-Connecting-IP", nil, true, "10.0.0.1", "CF-Connecting-IP"},
 		{"CF-Connecting-IP", nil, false, "10.0.0.1", ""}, // the proxy itself asks, as for the node's health
 
 		{"Forwarded", []string{"for=203.0.113.9;proto=http;by=203.0.113.43"}, false, "203.0.113.9", ""},
 		{"forwarded", []string{`proto=https; For="[2001:db8:1:2::3]:4711"`}, false, "2001:db8:1:2::/64", ""},
 		{"Forwarded", []string{`for=1.1.1.1, for="203.0.113.9:80";proto="a,b;c", for=10.0.0.2`}, false, "203.0.113.9", ""},
 		{"Forwarded", []string{"for=1.1.1.1", "for=203.0.113.9"}, false, "203.0.113.9", ""},
-		{"Forwarded", []string{"for=203.0.113.9, for=unknown"}, false, "10.0.0.1", `has "unknown" where an address should be`},
-		{"Forwarded", []string{"for=_hidden"}, false, "10.0.0.1", `has "_hidden" where`},
-		{"Forwarded", []string{"for=203.0.113.9, proto=https"}, false, "10.0.0.1", "where an address should be"},
+		{"Forwarded", []string{"for=203.0.113.9, for=unknown"}, false, "10.0.0.1", `"unknown"`},
+		{"Forwarded", []string{"for=_hidden"}, false, "10.0.0.1", `"_hidden"`},
+		{"Forwarded", []string{"for=203.0.113.9, proto=https"}, false, "10.0.0.1", "Forwarded"},
 		{"Forwarded", []string{"for=203.0.113.9,"}, false, "203.0.113.9", ""},
-		{"Forwarded", []string{""}, false, "10.0.0.1", "Forwarded is empty"},
-		{"Forwarded", []string{"203.0.113.9"}, false, "10.0.0.1", "where an address should be"},
+		{"Forwarded", []string{""}, false, "10.0.0.1", "Forwarded"},
+		{"Forwarded", []string{"203.0.113.9"}, false, "10.0.0.1", "Forwarded"},
 		// The client has written an open quote, and the proxy appends the rest.
-		{"Forwarded", []string{`for=1.1.1.1;x=", for=203.0.113.9`}, false, "10.0.0.1", "an open quote"},
-		{"Forwarded", []string{`for=1.1.1.1;x=", for="[2001:db8::1]"`}, false, "10.0.0.1", "an open quote"},
-		{"Forwarded", []string{`for=1.1.1.1;x="\", for=203.0.113.9`}, false, "10.0.0.1", "an open quote"},
+		{"Forwarded", []string{`for=1.1.1.1;x=", for=203.0.113.9`}, false, "10.0.0.1", "quote"},
+		{"Forwarded", []string{`for=1.1.1.1;x=", for="[2001:db8::1]"`}, false, "10.0.0.1", "quote"},
+		{"Forwarded", []string{`for=1.1.1.1;x="\", for=203.0.113.9`}, false, "10.0.0.1", "quote"},
 		{"Forwarded", []string{`for=1.1.1.1;x="`, "for=203.0.113.9"}, false, "203.0.113.9", ""},
 	} {
 		told := ""
@@ -157,6 +163,9 @@ func TestClientHeaders(t *testing.T) {
 		got, err := r.Admit(Evidence{Peer: netip.MustParseAddr("10.0.0.1"), ForwardedFor: c.values, Passed: c.passed})
 		if err != nil || got.Key() != c.want || !strings.Contains(told, c.cause) || (told == "") != (c.cause == "") {
 			t.Errorf("%s: %q is %s, told %q, %v; want %s, told %q", c.header, c.values, got.Key(), told, err, c.want, c.cause)
+		}
+		if c.cause != "" {
+			golden.Text(t, fmt.Sprint(c.header, c.values), told)
 		}
 		if got.Trusted != (c.want == "10.0.0.1" && c.cause == "") {
 			t.Errorf("%s: %q makes the client trusted: %t", c.header, c.values, got.Trusted)
@@ -175,19 +184,18 @@ func TestAdvice(t *testing.T) {
 	}{
 		{func() { r.ResolveFor(Evidence{Peer: proxy, ForwardedFor: []string{"203.0.113.9"}}) }, ""},
 		{func() { r.ResolveFor(Evidence{Peer: other}) }, ""},
-		{
-			func() { r.ResolveFor(Evidence{Peer: other, ForwardedFor: []string{"203.0.113.9"}}) },
-			"10.0.0.2 forwards client addresses but is not a trusted proxy, so all its clients share one bucket: " +
-				"if it is your gateway, add it to --trusted-proxies",
-		},
+		{func() { r.ResolveFor(Evidence{Peer: other, ForwardedFor: []string{"203.0.113.9"}}) }, "10.0.0.2"},
 		{func() { r.NamedBy("X-Api-Key", proxy, "secret") }, ""},
 		{func() { r.NamedBy("X-Real-Ip", other, "203.0.113.9") }, ""},
 		{func() { r.NamedBy("x-forwarded-for", proxy, "203.0.113.9") }, ""},
-		{func() { r.NamedBy("X-Real-Ip", proxy, "203.0.113.9") }, "start all nodes with --client-ip-header X-Real-Ip"},
+		{func() { r.NamedBy("X-Real-Ip", proxy, "203.0.113.9") }, "--client-ip-header X-Real-Ip"},
 	} {
 		advice = ""
 		if c.ask(); !strings.Contains(advice, c.want) || (advice == "") != (c.want == "") {
 			t.Errorf("advised %q, want %q", advice, c.want)
+		}
+		if c.want != "" {
+			golden.Text(t, c.want, advice)
 		}
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 func mustPrefixes(t testing.TB, s string) []netip.Prefix {
@@ -177,10 +179,11 @@ func TestParsePrefixesErrors(t *testing.T) {
 		"::ffff:10.0.0.0/95", "10.0.0.1:80", "10.0.0.0/8 10.1.0.0/16", "*",
 	} {
 		_, err := ParsePrefixes("127.0.0.1", "::1,"+wrong+",10.0.0.0/8")
-		want := `"` + wrong + `" is not a network: expected IP addresses or networks such as 10.0.0.0/8 or 2001:db8::/32, separated by commas`
-		if err == nil || err.Error() != want {
-			t.Errorf("%s: error %v, want %s", wrong, err, want)
+		quoted := `"` + wrong + `"`
+		if err == nil || !strings.Contains(err.Error(), quoted) {
+			t.Errorf("%s: error %v, want it quoted", wrong, err)
 		}
+		golden.Error(t, "", err, quoted, "VALUE")
 	}
 }
 

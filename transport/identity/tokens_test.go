@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 const tokenFile = `
@@ -28,22 +30,25 @@ func TestTokens(t *testing.T) {
 	for _, c := range []struct {
 		peer, authorization string
 		trusted             bool
-		refused             string // "" is admitted
+		refused             string // a term of the error, or "" if the client is admitted
 	}{
-		{"203.0.113.9", "", false, "expected Authorization"},
-		{"10.0.0.1", "", true, "expected Authorization"},
+		{"203.0.113.9", "", false, "Authorization"},
+		{"10.0.0.1", "", true, "Authorization"},
 		{"203.0.113.9", "Bearer checks-for-itself", false, ""},
 		{"10.0.0.1", "Bearer checks-for-itself", true, ""},
 		{"203.0.113.9", "bearer  checks-for-others ", true, ""},
-		{"203.0.113.9", "Bearer administrates-all", false, "this token lacks a permission: expected one with the permission check"},
-		{"203.0.113.9", "Bearer unknown", false, "this token is unknown"},
-		{"203.0.113.9", "checks-for-others", false, "this token is unknown"},
-		{"203.0.113.9", "Basic checks-for-others", false, "this token is unknown"},
+		{"203.0.113.9", "Bearer administrates-all", false, "permission"},
+		{"203.0.113.9", "Bearer unknown", false, "unknown"},
+		{"203.0.113.9", "checks-for-others", false, "unknown"},
+		{"203.0.113.9", "Basic checks-for-others", false, "unknown"},
 	} {
 		refused = nil
 		client, err := r.Admit(Evidence{Peer: netip.MustParseAddr(c.peer), Authorization: c.authorization})
-		if (err == nil) != (c.refused == "") || err != nil && !strings.HasPrefix(err.Error(), c.refused) || client.Trusted != c.trusted {
+		if (err == nil) != (c.refused == "") || err != nil && !strings.Contains(err.Error(), c.refused) || client.Trusted != c.trusted {
 			t.Errorf("%s with %q: %+v, %v, want trusted %t, error %q", c.peer, c.authorization, client, err, c.trusted, c.refused)
+		}
+		if c.refused != "" {
+			golden.Error(t, c.refused, err)
 		}
 		if !errors.Is(refused, err) {
 			t.Errorf("%s with %q: %v was told of, want %v", c.peer, c.authorization, refused, err)
@@ -105,26 +110,28 @@ func TestCertificates(t *testing.T) {
 func TestHiddenAnonymousLine(t *testing.T) {
 	const list = "tokens: [{name: a, token: secretsecretsecret, may: [check]}]\n"
 	for file, want := range map[string]string{
-		"anonymous:\n" + list:                                  "line 1: anonymous has no value: expected true or false",
-		list + "anonymous:":                                    "line 2: anonymous has no value",
-		list + "anonymous: # false":                            "line 2: anonymous has no value",
-		list + "anonymous: null":                               "line 2: anonymous has no value",
-		list + "anonymous: ~":                                  "line 2: anonymous has no value",
-		list + "anonymous: ''":                                 "line 2: anonymous: expected true or false",
-		list + "anonymous: [false]":                            "line 2: anonymous: expected true or false",
-		list + "anonymous: nein":                               "line 2: anonymous: expected true or false",
-		"anonymous: false\ntokens:\n  -\n":                     "line 3: this token has no content",
-		"anonymous: false\ntokens: [null]":                     "line 2: this token has no content",
-		list + "---\nanonymous: false":                         "line 3: a second document begins here",
-		list + "---\n---\n\nanonymous: false":                  "line 5: a second document begins here",
-		list + "--- {anonymous: false}":                        "line 2: a second document begins here",
-		list + "---\nfalse":                                    "line 3: a second document begins here",
-		list + "...\nanonymous: false":                         "after the end of its first YAML document",
-		list + "---\nanonymous: [":                             "after the end of its first YAML document",
-		list + "---\n- name: b\n  token: secretsecretsecret\n": "line 3: a second document begins here",
-		"---\nanonymous: false\n---\n" + list:                  "the list of tokens is missing",
+		"anonymous:\n" + list:                                  "line 1: anonymous",
+		list + "anonymous:":                                    "line 2: anonymous",
+		list + "anonymous: # false":                            "line 2: anonymous",
+		list + "anonymous: null":                               "line 2: anonymous",
+		list + "anonymous: ~":                                  "line 2: anonymous",
+		list + "anonymous: ''":                                 "line 2: anonymous",
+		list + "anonymous: [false]":                            "line 2: anonymous",
+		list + "anonymous: nein":                               "line 2: anonymous",
+		"anonymous: false\ntokens:\n  -\n":                     "line 3:",
+		"anonymous: false\ntokens: [null]":                     "line 2:",
+		list + "---\nanonymous: false":                         "line 3:",
+		list + "---\n---\n\nanonymous: false":                  "line 5:",
+		list + "--- {anonymous: false}":                        "line 2:",
+		list + "---\nfalse":                                    "line 3:",
+		list + "...\nanonymous: false":                         "YAML",
+		list + "---\nanonymous: [":                             "YAML",
+		list + "---\n- name: b\n  token: secretsecretsecret\n": "line 3:",
+		"---\nanonymous: false\n---\n" + list:                  "tokens",
 	} {
-		if _, err := ParseTokens([]byte(file)); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
+		_, err := ParseTokens([]byte(file))
+		golden.Error(t, strings.Replace(file, list, "LIST\n", 1), err)
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%s\nat the start: %v, want %s", file, err, want)
 		}
 		tokens, err := ParseTokens([]byte(tokenFile))
@@ -168,26 +175,28 @@ func TestBadTokenFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	for file, want := range map[string]string{
-		"tokens: [{name: a, token: secret, may: [check]}]":                 "tokens[0] (\"a\"): token: expected 16 to 512",
-		"tokens: [{name: a, token: 'secret secret secret', may: [check]}]": "without spaces",
-		"tokens: [{name: a, token: secretsecretsecret, may: [all]}]":       "\"all\" is not a permission: expected check, key, read, support or admin",
-		"tokens: [{name: a, token: secretsecretsecret}]":                   "may: is empty",
-		"tokens:\n- name: a\n  rights: [check]":                            "line 3: \"rights\" is not a field: expected a list under tokens",
-		"tokens:\n- name: a\n  token: secret\n- name: b":                   "line 2: tokens[0] (\"a\"): token: expected 16 to 512",
-		"tokens:\n-name: a\n  token: secretsecretsecret":                   "line 2: has a dash without a space after it",
-		"tokens:\n- name: a\n  may: check":                                 "line 3: expected a list under tokens",
-		"tokens:\n- name: a\n  secretsecretsecret: a":                      "line 3: expected a list under tokens",
-		"tokens:\n- token: *secretsecretsecret":                            "expected a list under tokens",
-		"secretsecretsecret":                                               "line 1: expected a list under tokens",
-		"":                                                                 "the list of tokens is missing",
-		"# tokens: [{name: a, token: secretsecretsecret, may: [check]}]":   "the list of tokens is missing",
-		"tokens:":          "the list of tokens is missing",
-		"anonymous: false": "the list of tokens is missing",
-		"tokens: [{name: a, token: choose-a-long-one, may: [check]}]":                                "a template: expected random characters, as openssl rand -hex 24",
-		"tokens: [{name: a, token: CHANGE_ME_CHANGE_ME, may: [check]}]":                              "is a placeholder",
-		"tokens: [{token: secretsecretsecret, may: [key]}, {token: secretsecretsecret, may: [key]}]": "is given twice",
+		"tokens: [{name: a, token: secret, may: [check]}]":                 `tokens[0] ("a"): token:`,
+		"tokens: [{name: a, token: 'secret secret secret', may: [check]}]": "tokens[0]",
+		"tokens: [{name: a, token: secretsecretsecret, may: [all]}]":       `"all"`,
+		"tokens: [{name: a, token: secretsecretsecret}]":                   "may:",
+		"tokens:\n- name: a\n  rights: [check]":                            `line 3: "rights"`,
+		"tokens:\n- name: a\n  token: secret\n- name: b":                   "line 2: tokens[0]",
+		"tokens:\n-name: a\n  token: secretsecretsecret":                   "line 2:",
+		"tokens:\n- name: a\n  may: check":                                 "line 3:",
+		"tokens:\n- name: a\n  secretsecretsecret: a":                      "line 3:",
+		"tokens:\n- token: *secretsecretsecret":                            "tokens",
+		"secretsecretsecret":                                               "line 1:",
+		"":                                                                 "tokens",
+		"# tokens: [{name: a, token: secretsecretsecret, may: [check]}]":   "tokens",
+		"tokens:":          "tokens",
+		"anonymous: false": "tokens",
+		"tokens: [{name: a, token: choose-a-long-one, may: [check]}]":                                "tokens[0]",
+		"tokens: [{name: a, token: CHANGE_ME_CHANGE_ME, may: [check]}]":                              "tokens[0]",
+		"tokens: [{token: secretsecretsecret, may: [key]}, {token: secretsecretsecret, may: [key]}]": "tokens[1]",
 	} {
-		if err := tokens.Replace([]byte(file)); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
+		err := tokens.Replace([]byte(file))
+		golden.Error(t, file, err)
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%s: %v, want %s", file, err, want)
 		}
 	}
@@ -221,11 +230,13 @@ func TestOrdinaryTokensFiles(t *testing.T) {
 		}
 	}
 	for file, want := range map[string]string{
-		"anonymous: false\ntokens:\n":         "write tokens: []", // it may be cut off
-		`{"$schema": "./tokens.schema.json"}`: "the list of tokens is missing",
-		"{\n// none yet\n\"tokens\": []\n}":   "line 2: has a comment",
+		"anonymous: false\ntokens:\n":         "tokens: []", // it may be cut off
+		`{"$schema": "./tokens.schema.json"}`: "tokens",
+		"{\n// none yet\n\"tokens\": []\n}":   "line 2:",
 	} {
-		if _, err := ParseTokens([]byte(file)); err == nil || !strings.Contains(err.Error(), want) {
+		_, err := ParseTokens([]byte(file))
+		golden.Error(t, file, err)
+		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, expected %s", file, err, want)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/tokenring/tokenring/test/support/certs"
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 // Every authority in a file counts, no matter how two files were joined.
@@ -110,7 +111,10 @@ func TestPartsOfAuthorities(t *testing.T) {
 		"without markers":          "\n" + strings.Join(strings.Split(second, "\n")[1:4], "\n"),
 		"cut off in BEGIN":         second[:8] + second[27:],
 	} {
-		if err := c.Replace(files[0], files[1], []byte(first+bad)); err == nil || !strings.HasPrefix(err.Error(), fmt.Sprintf("line %d: this looks like a part", line)) {
+		err := c.Replace(files[0], files[1], []byte(first+bad))
+		at := fmt.Sprintf("line %d:", line)
+		golden.Error(t, "", err, at, "line N:")
+		if err == nil || !strings.HasPrefix(err.Error(), at) {
 			t.Errorf("%s: %v, want line %d refused", name, err, line)
 		}
 	}
@@ -128,8 +132,9 @@ func TestEncryptedKey(t *testing.T) {
 		"traditional": strings.Replace(strings.ReplaceAll(key, "PRIVATE KEY", "EC PRIVATE KEY"), "KEY-----\n", "KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,00\n\n", 1),
 	} {
 		_, err := NewNode(files[0], []byte(encrypted), files[2])
-		if fe, ok := errors.AsType[*FileError](err); !ok || fe.File != 1 || !strings.Contains(err.Error(), "is encrypted: expected a key without a passphrase") {
+		if fe, ok := errors.AsType[*FileError](err); !ok || fe.File != 1 || !strings.Contains(err.Error(), "encrypted") {
 			t.Errorf("%s: %v", name, err)
 		}
+		golden.Error(t, name, err)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/test/support/certs"
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 func issue(t *testing.T, a *certs.Authority) [][]byte {
@@ -132,21 +133,26 @@ func TestBadCertificates(t *testing.T) {
 	}
 	until := c.Expires()
 	for _, bad := range []struct {
-		of    *Certificates
-		files [][]byte
-		at    int // the file that is wrong
-		want  string
+		of       *Certificates
+		files    [][]byte
+		at       int // the file that is wrong
+		want     string
+		recorded bool // false if the message has a date, or comes from crypto/tls
 	}{
-		{c, [][]byte{good[0], other[1], good[2]}, 1, "private key does not match"},
-		{c, [][]byte{nil, good[1], good[2]}, 0, "there is no certificate"},
-		{c, expired, 0, "it is valid from"},
-		{c, [][]byte{good[0], good[1], good[1]}, 2, "line 1: the block that begins here (PRIVATE KEY) is not a certificate"},
-		{c, [][]byte{good[0], good[1], issue(t, certs.New(t))[2]}, 0, "other nodes would refuse it"},
-		{clients, good, 2, "would sign both nodes and clients"},
+		{c, [][]byte{good[0], other[1], good[2]}, 1, "private key does not match", false},
+		{c, [][]byte{nil, good[1], good[2]}, 0, "certificate", true},
+		{c, expired, 0, "it is valid from", false},
+		{c, [][]byte{good[0], good[1], good[1]}, 2, "line 1:", true},
+		{c, [][]byte{good[0], good[1], issue(t, certs.New(t))[2]}, 0, "x509:", true},
+		{clients, good, 2, "CA", true},
 	} {
 		err := bad.of.Replace(bad.files...)
 		if fe, ok := errors.AsType[*FileError](err); !ok || fe.File != bad.at || !strings.Contains(err.Error(), bad.want) {
 			t.Errorf("%v, want %s of file %d", err, bad.want, bad.at)
+		}
+		if bad.recorded && err != nil {
+			own, _, _ := strings.Cut(err.Error(), ": x509:") // the rest depends on the version of Go
+			golden.Text(t, bad.want, own)
 		}
 	}
 	if err := c.Replace(good[0]); err == nil {

@@ -10,59 +10,61 @@ import (
 	"unicode/utf16"
 
 	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 // Each file has one fault, which Parse or New finds.
 func TestRefused(t *testing.T) {
 	const limit = head + "rate_limit: "
-	for _, c := range []struct{ rule, file, want string }{
-		{"no domain", "descriptors: []", "a.yaml:1: domain: is missing: expected the name"},
-		{"an empty domain", "descriptors: []\ndomain: ''", "a.yaml:2: domain: is missing"},
-		{"an empty file", "# nothing\n", "a.yaml:1: the first document of the file is empty"},
-		{"an empty first document", "---\n---\n" + head, "a.yaml:1: the first document"},
-		{"text, which is not quoted", "a-secret\n", "a.yaml:1: is not a mapping"},
-		{"no mapping", "- a\n", "a.yaml:1: is not a mapping"},
-		{"an unknown field", "domain: d\ndescriptors:\n- key: k\n  ratelimit: {}", `a.yaml:4: descriptors[0]: "ratelimit" is not a field: expected key, value, rate_limit`},
-		{"an unknown field where it has no effect", head + "replaces: [{x: 1}]", `a.yaml:4: descriptors[0].replaces[0]: "x" is not a field`},
-		{"a field that is no text", head + "1: a", `a.yaml:4: descriptors[0]: "1" is not a field`},
-		{"a field given twice", head + "value: a\n  value: b", `a.yaml:5: descriptors[0]: "value" is given twice, first on line 4`},
-		{"a list of text", "domain: d\ndescriptors: [a]", `a.yaml:2: descriptors[0]: "a" is not a mapping`},
-		{"a list with null", "domain: d\ndescriptors: [~]", `a.yaml:2: descriptors[0]: "~" is not a mapping`},
-		{"no list", "domain: d\ndescriptors: {key: k}", "a.yaml:2: descriptors: is not a list"},
-		{"a list of lists without effect", head + "unit: [[]]", "a.yaml:4: descriptors[0].unit[0]: is not a mapping"},
-		{"a float", head + "value: 1.5", `a.yaml:4: descriptors[0].value: "1.5" is a number with a fraction`},
-		{"a float without effect", head + "name: 1e3", `a.yaml:4: descriptors[0].name: "1e3" is a number`},
-		{"text in a list", head + "value: {key: a}", "a.yaml:4: descriptors[0].value: is a list or a mapping: expected text"},
-		{"binary", head + "value: !!binary YQ==", "a.yaml:4: descriptors[0].value: is binary"},
-		{"no boolean", head + "shadow_mode: maybe", `a.yaml:4: descriptors[0].shadow_mode: "maybe" is not a boolean`},
-		{"a boolean in quotes", head + "detailed_metric: 'true'", `a.yaml:4: descriptors[0].detailed_metric: "true" is not a boolean: expected true or false, without`},
-		{"too many requests", limit + "{unit: day, requests_per_unit: 4294967296}", `requests_per_unit: "4294967296" is not a number of requests: expected 0 to 4294967295`},
-		{"fewer than no requests", limit + "{unit: day, requests_per_unit: -1}", `"-1" is not a number`},
-		{"a float of requests", limit + "{unit: day, requests_per_unit: 1.5}", `"1.5" is not a number`},
-		{"a dot between thousands", limit + "{unit: day, requests_per_unit: 20.000}", `expected 20000 or 20`},
-		{"requests in quotes", limit + "{unit: day, requests_per_unit: '5'}", `"5" is not a number of requests: expected 0 to 4294967295, without quotes`},
-		{"an empty key", "domain: d\ndescriptors:\n- value: v", "a.yaml:3: descriptors[0].key: is missing"},
-		{"key and value twice", head + "value: v\n- {key: k, value: v}", `a.yaml:5: descriptors[1]: "k_v" is given twice on this level, first in a.yaml:3`},
-		{"key and value twice below", head + "descriptors: [{key: a}, {key: a}]", `a.yaml:4: descriptors[0].descriptors[1]: "a" is given twice`},
-		{"no unit", limit + "{requests_per_unit: 5}", "a.yaml:3: descriptors[0].rate_limit.unit: is missing: expected second, minute"},
-		{"an unknown unit", limit + "{unit: fortnight}", `a.yaml:4: descriptors[0].rate_limit.unit: "fortnight" is not a unit: expected second, minute`},
-		{"a unit with unlimited", limit + "{unit: day, unlimited: true}", "rate_limit.unit: cannot be combined with unlimited"},
-		{"an empty name in replaces", limit + "{unit: day, replaces: [{name: a}, {}]}", "a.yaml:3: descriptors[0].rate_limit.replaces[1].name: is missing"},
-		{"a rule that replaces its own name", limit + "{unit: day, name: a, replaces: [{name: a}]}", `replaces[0].name: "a" is the name of this limit itself`},
-		{"share_threshold without a wildcard", head + "value: v\n  share_threshold: true", "a.yaml:3: descriptors[0].share_threshold: needs a wildcard value"},
-		{"bad YAML", head + "value: a: b", "a.yaml:4: has a second colon"},
-		{"an unknown alias", head + "value: *v", "a.yaml:4: *v is a YAML alias"},
-		{"an alias in what it stands for", "domain: d\ndescriptors: &a [{key: k, descriptors: *a}]", "expected fewer levels, and no alias inside its own anchor"},
-		{"metadata that is no mapping", head + "metadata: [a]", "a.yaml:4: descriptors[0].metadata: is bad metadata: expected a mapping"},
-		{"metadata with a list as a field", head + "metadata: {[a]: b}", "a.yaml:4: descriptors[0].metadata: is bad metadata: expected text before the colon"},
-		{"metadata with infinity", head + "metadata: {a: [.inf]}", `".inf" is bad metadata: expected a finite number`},
-		{"deep metadata", head + "metadata: {a: " + strings.Repeat("[", 16) + strings.Repeat("]", 16) + "}", "is bad metadata: expected at most 16"},
+	for _, c := range []struct{ rule, file, at string }{
+		{"no domain", "descriptors: []", "a.yaml:1: domain:"},
+		{"an empty domain", "descriptors: []\ndomain: ''", "a.yaml:2: domain:"},
+		{"an empty file", "# nothing\n", "a.yaml:1:"},
+		{"an empty first document", "---\n---\n" + head, "a.yaml:1:"},
+		{"text, which is not quoted", "a-secret\n", "a.yaml:1:"},
+		{"no mapping", "- a\n", "a.yaml:1:"},
+		{"an unknown field", "domain: d\ndescriptors:\n- key: k\n  ratelimit: {}", "a.yaml:4: descriptors[0]:"},
+		{"an unknown field where it has no effect", head + "replaces: [{x: 1}]", "a.yaml:4: descriptors[0].replaces[0]:"},
+		{"a field that is no text", head + "1: a", "a.yaml:4: descriptors[0]:"},
+		{"a field given twice", head + "value: a\n  value: b", "a.yaml:5: descriptors[0]:"},
+		{"a list of text", "domain: d\ndescriptors: [a]", "a.yaml:2: descriptors[0]:"},
+		{"a list with null", "domain: d\ndescriptors: [~]", "a.yaml:2: descriptors[0]:"},
+		{"no list", "domain: d\ndescriptors: {key: k}", "a.yaml:2: descriptors:"},
+		{"a list of lists without effect", head + "unit: [[]]", "a.yaml:4: descriptors[0].unit[0]:"},
+		{"a float", head + "value: 1.5", "a.yaml:4: descriptors[0].value:"},
+		{"a float without effect", head + "name: 1e3", "a.yaml:4: descriptors[0].name:"},
+		{"text in a list", head + "value: {key: a}", "a.yaml:4: descriptors[0].value:"},
+		{"binary", head + "value: !!binary YQ==", "a.yaml:4: descriptors[0].value:"},
+		{"no boolean", head + "shadow_mode: maybe", "a.yaml:4: descriptors[0].shadow_mode:"},
+		{"a boolean in quotes", head + "detailed_metric: 'true'", "a.yaml:4: descriptors[0].detailed_metric:"},
+		{"too many requests", limit + "{unit: day, requests_per_unit: 4294967296}", "requests_per_unit:"},
+		{"fewer than no requests", limit + "{unit: day, requests_per_unit: -1}", `"-1"`},
+		{"a float of requests", limit + "{unit: day, requests_per_unit: 1.5}", `"1.5"`},
+		{"a dot between thousands", limit + "{unit: day, requests_per_unit: 20.000}", "20000"},
+		{"requests in quotes", limit + "{unit: day, requests_per_unit: '5'}", `"5"`},
+		{"an empty key", "domain: d\ndescriptors:\n- value: v", "a.yaml:3: descriptors[0].key:"},
+		{"key and value twice", head + "value: v\n- {key: k, value: v}", "a.yaml:5: descriptors[1]:"},
+		{"key and value twice below", head + "descriptors: [{key: a}, {key: a}]", "a.yaml:4: descriptors[0].descriptors[1]:"},
+		{"no unit", limit + "{requests_per_unit: 5}", "a.yaml:3: descriptors[0].rate_limit.unit:"},
+		{"an unknown unit", limit + "{unit: fortnight}", "a.yaml:4: descriptors[0].rate_limit.unit:"},
+		{"a unit with unlimited", limit + "{unit: day, unlimited: true}", "rate_limit.unit:"},
+		{"an empty name in replaces", limit + "{unit: day, replaces: [{name: a}, {}]}", "a.yaml:3: descriptors[0].rate_limit.replaces[1].name:"},
+		{"a rule that replaces its own name", limit + "{unit: day, name: a, replaces: [{name: a}]}", "replaces[0].name:"},
+		{"share_threshold without a wildcard", head + "value: v\n  share_threshold: true", "a.yaml:3: descriptors[0].share_threshold:"},
+		{"bad YAML", head + "value: a: b", "a.yaml:4:"},
+		{"an unknown alias", head + "value: *v", "a.yaml:4:"},
+		{"an alias in what it stands for", "domain: d\ndescriptors: &a [{key: k, descriptors: *a}]", "alias"},
+		{"metadata that is no mapping", head + "metadata: [a]", "a.yaml:4: descriptors[0].metadata:"},
+		{"metadata with a list as a field", head + "metadata: {[a]: b}", "a.yaml:4: descriptors[0].metadata:"},
+		{"metadata with infinity", head + "metadata: {a: [.inf]}", `".inf"`},
+		{"deep metadata", head + "metadata: {a: " + strings.Repeat("[", 16) + strings.Repeat("]", 16) + "}", "16"},
 	} {
 		_, err := read(false, c.file)
 		wrong, ok := errors.AsType[*limits.FileError](err)
-		if !ok || len(wrong.Faults) != 1 || !strings.Contains(err.Error(), c.want) || !strings.HasPrefix(err.Error(), "a.yaml:") {
-			t.Errorf("%s: %v, want one fault: %s", c.rule, err, c.want)
+		if !ok || len(wrong.Faults) != 1 || !strings.Contains(err.Error(), c.at) || !strings.HasPrefix(err.Error(), "a.yaml:") {
+			t.Errorf("%s: %v, want one fault: %s", c.rule, err, c.at)
 		}
+		golden.Error(t, c.rule, err)
 	}
 }
 
@@ -99,16 +101,18 @@ func TestSavedForms(t *testing.T) {
 			t.Errorf("%s: the last rule is %q", name, got)
 		}
 	}
-	for name, c := range map[string]struct{ file, want string }{
-		"tab before a field":        {"domain: d\ndescriptors:\n- key: k\n\tvalue: v\n", "a.yaml:4: begins with a tab: expected spaces"},
-		"no-break space in between": {"domain: d\ndescriptors:\n- key:\u00a0k\n", `a.yaml:3: descriptors[0]: "key:\u00a0k" is not`},
-		"no-break space at the end": {head + "value: v\u00a0\n", `a.yaml:4: descriptors[0].value: "v\u00a0" begins or ends with a character`},
-		"typographic quotes":        {head + "value: “v”\n", "a.yaml:4: descriptors[0].value: \"“v”\" begins or ends"},
-		"Latin 1":                   {head + "value: \xfc\n", "a.yaml:4: has a character that is not in UTF-8"},
+	for name, c := range map[string]struct{ file, at string }{
+		"tab before a field":        {"domain: d\ndescriptors:\n- key: k\n\tvalue: v\n", "a.yaml:4:"},
+		"no-break space in between": {"domain: d\ndescriptors:\n- key:\u00a0k\n", "a.yaml:3: descriptors[0]:"},
+		"no-break space at the end": {head + "value: v\u00a0\n", "a.yaml:4: descriptors[0].value:"},
+		"typographic quotes":        {head + "value: “v”\n", "a.yaml:4: descriptors[0].value:"},
+		"Latin 1":                   {head + "value: \xfc\n", "a.yaml:4:"},
 		"marks of a merge":          {"domain: d\n<<<<<<< HEAD\ndescriptors: []\n", "a.yaml:"},
 	} {
-		if _, err := read(false, c.file); err == nil || !strings.HasPrefix(err.Error(), c.want) {
-			t.Errorf("%s: %v, want %s", name, err, c.want)
+		_, err := read(false, c.file)
+		golden.Error(t, name, err)
+		if err == nil || !strings.HasPrefix(err.Error(), c.at) {
+			t.Errorf("%s: %v, want %s", name, err, c.at)
 		}
 	}
 }

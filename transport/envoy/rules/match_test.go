@@ -2,11 +2,13 @@ package rules
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 // mustSet returns the rules of files.
@@ -182,10 +184,12 @@ func TestMerge(t *testing.T) {
 		merge        bool
 		second, want string
 	}{
-		{false, more, `b.yaml:1: domain: "shop" has rules in a.yaml:1 too`},
-		{true, "domain: shop\ndescriptors:\n- key: more\n- key: user\n  value: vip\n", `b.yaml:4: descriptors[1]: "user_vip" is given twice on this level, first in a.yaml:4`},
+		{false, more, "b.yaml:1: domain:"},
+		{true, "domain: shop\ndescriptors:\n- key: more\n- key: user\n  value: vip\n", "b.yaml:4: descriptors[1]:"},
 	} {
-		if _, err := read(c.merge, shop, c.second); err == nil || !strings.HasPrefix(err.Error(), c.want) {
+		_, err := read(c.merge, shop, c.second)
+		golden.Error(t, fmt.Sprint("merge ", c.merge), err)
+		if err == nil || !strings.HasPrefix(err.Error(), c.want) {
 			t.Errorf("%v, want %s", err, c.want)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	_ "embed"
 	"fmt"
 	"reflect"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -11,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/tokenring/tokenring/test/support/alloc"
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 //go:embed testdata/shop.yaml
@@ -106,15 +108,16 @@ func TestBounds(t *testing.T) {
 		}(),
 		"deep lists": strings.Repeat("[", 5000) + strings.Repeat("]", 5000),
 	} {
-		want := "aliases repeat too much of the file"
+		want := strconv.Itoa(maxRepeated)
 		if name == "deep lists" {
-			want = "lists or mappings deep"
+			want = "deep"
 		}
-		alloc.Within(t, 16<<20, name, func() {
-			if _, err := Parse("", []byte(file)); err == nil || !strings.Contains(err.Error(), want) {
-				t.Errorf("%s: %v", name, err)
-			}
-		})
+		var err error
+		alloc.Within(t, 16<<20, name, func() { _, err = Parse("", []byte(file)) })
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", name, err)
+		}
+		golden.Error(t, name, err)
 	}
 	long := []byte(shop + strings.Repeat("#", maxBytes))
 	alloc.Within(t, 1<<16, "a long file", func() {

@@ -17,6 +17,7 @@ import (
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/ring"
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/test/support/long"
 	"github.com/tokenring/tokenring/test/support/testseed"
 )
@@ -251,12 +252,12 @@ func TestADailyQuotaGetsAWholeDay(t *testing.T) {
 
 func TestWhyNothingIsProposed(t *testing.T) {
 	for fields, want := range map[string]string{
-		"quota: 100/month":  "the sample covers at most a day",
-		"quota: 100/day":    "it takes 24h to refill, and the sample covers only 1m18s",
-		"window: 100/15m":   "it takes 15m to refill, and the sample covers only 1m18s",
-		"window: 100/1m":    "more than the 1000 hits",
-		"concurrent: 4":     "how long slots are held",
-		"quota: 100/24000h": "the sample covers at most a day",
+		"quota: 100/month":  "day",
+		"quota: 100/day":    "24h",
+		"window: 100/15m":   "15m",
+		"window: 100/1m":    "1000",
+		"concurrent: 4":     "slots",
+		"quota: 100/24000h": "day",
 	} {
 		r := testseed.Rand(t)
 		synctest.Test(t, func(t *testing.T) {
@@ -265,6 +266,7 @@ func TestWhyNothingIsProposed(t *testing.T) {
 			if !strings.Contains(s.Note, want) || s.Period != nil && len(s.Period.Candidates) > 0 {
 				t.Errorf("%s: %+v, expected only the note %q", fields, s, want)
 			}
+			golden.Text(t, fields, s.Note)
 		})
 	}
 }
@@ -276,14 +278,18 @@ func TestNoPredictionBeyondTheSample(t *testing.T) {
 		c.suggestFor(r, steady(78*time.Second, time.Second, 1), "unlimited: true", nil)
 		for own, want := range map[*Candidate]string{
 			NewCandidate("100/m", 100, time.Minute, 100):       "",
-			NewCandidate("100/day", 100, 24*time.Hour, 100):    "since it takes 24h to refill, and the sample covers only 1m18s",
-			NewCandidate("6000/h", 6000, time.Hour, 20):        "since it takes 1h to refill, and the sample covers only 1m18s",
-			NewCandidate("1/s", 1, time.Second, 600):           "since it takes 10m to refill, and the sample covers only 1m18s",
-			NewCandidate("1/w", 1, 7*24*time.Hour, 1<<62):      "since it takes more than a day to refill, and the sample covers at most a day",
+			NewCandidate("100/day", 100, 24*time.Hour, 100):    "24h",
+			NewCandidate("6000/h", 6000, time.Hour, 20):        "1h",
+			NewCandidate("1/s", 1, time.Second, 600):           "10m",
+			NewCandidate("1/w", 1, 7*24*time.Hour, 1<<62):      "day",
 			NewCandidate("9/100us", 9, time.Millisecond/10, 9): "",
 		} {
-			if got := ownOf(t, c.suggest("api", own)).Unrated; got != want {
+			got := ownOf(t, c.suggest("api", own)).Unrated
+			if !strings.Contains(got, want) || (got == "") != (want == "") {
 				t.Errorf("%s with the burst %d is unrated %q, expected %q", own.Rate, own.Burst, got, want)
+			}
+			if want != "" {
+				golden.Text(t, own.Rate, got)
 			}
 		}
 	})

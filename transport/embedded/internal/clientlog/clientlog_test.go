@@ -12,6 +12,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
+
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 // All clients that guess tokens are counted, but they cannot fill the log.
@@ -24,8 +26,14 @@ func TestStrangersAreCounted(t *testing.T) {
 			refused(netip.MustParseAddr("203.0.113.9"), errors.New("unknown"))
 			time.Sleep(200 * time.Millisecond)
 		}
-		const want = `
-# HELP tokenring_unauthenticated_total Requests and streams of clients that were refused because they had no valid access token.
+		families, err := registry.Gather()
+		if err != nil || len(families) != 1 {
+			t.Fatalf("gathered %v, %v, want one metric", families, err)
+		}
+		help := families[0].GetHelp()
+		golden.Text(t, "help", help)
+		want := `
+# HELP tokenring_unauthenticated_total ` + help + `
 # TYPE tokenring_unauthenticated_total counter
 tokenring_unauthenticated_total 100
 `

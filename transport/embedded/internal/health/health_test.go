@@ -1,6 +1,7 @@
 package health
 
 import (
+	"fmt"
 	"net"
 	"strings"
 	"testing"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/node/report"
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 type fakeNode struct {
@@ -35,25 +37,27 @@ func (fakeNode) SlowMembers() []string              { return nil }
 func TestReadinessAndWarnings(t *testing.T) {
 	matches := func(got, want string) bool { return strings.Contains(got, want) && (got == "") == (want == "") }
 	for _, c := range []struct {
+		name              string
 		node              fakeNode
 		notReady, warning string
 	}{
-		{fakeNode{}, "", ""},
-		{fakeNode{backend: "leaving", envoy: "no rules"}, "leaving", ""},
-		{fakeNode{envoy: "no rules"}, "no rules", ""},
-		{
-			fakeNode{backend: "joining", state: members.Joining, unreached: []string{"b is silent"}, unheard: []string{"c", "d"}},
-			"joining; b is silent; c, d cannot connect to this node at a:7947", "b is silent; c, d cannot connect",
-		},
-		{fakeNode{alone: true, guest: true}, "", "cannot reach other nodes"},
-		{fakeNode{alone: true, guest: true, unreadyAlone: true}, "--unready-alone is set: refused", "cannot reach other nodes"},
-		{fakeNode{guest: true, unreadyAlone: true}, "is set, and the other nodes do not connect", "the other nodes do not connect"},
-		{fakeNode{links: make([]report.BrokenLink, maxLinksListed+2)}, "", "; tokenring members lists 2 more"},
+		{"healthy", fakeNode{}, "", ""},
+		{"leaving", fakeNode{backend: "leaving", envoy: "no rules"}, "leaving", ""},
+		{"no rules", fakeNode{envoy: "no rules"}, "no rules", ""},
+		{"joining", fakeNode{backend: "joining", state: members.Joining, unreached: []string{"b is silent"}, unheard: []string{"c", "d"}},
+			"a:7947", "b is silent; c, d"},
+		{"alone", fakeNode{alone: true, guest: true}, "", "reach"},
+		{"unready alone", fakeNode{alone: true, guest: true, unreadyAlone: true}, "--unready-alone", "reach"},
+		{"unready guest", fakeNode{guest: true, unreadyAlone: true}, "--unready-alone", "connect"},
+		{"many broken links", fakeNode{links: make([]report.BrokenLink, maxLinksListed+2)}, "", "2 more"},
 	} {
 		n := c.node
 		h := New(Config{Backend: n, Members: n, Links: n, EnvoyNotReady: func() string { return n.envoy }, UnreadyAlone: n.unreadyAlone})
 		if !matches(h.NotReady(), c.notReady) || !matches(h.Warning(), c.warning) {
 			t.Errorf("%+v: the reason is %q, and the warning %q", c, h.NotReady(), h.Warning())
+		}
+		if c.warning != "" {
+			golden.Text(t, c.name, fmt.Sprintf("not ready: %q\nwarning: %q", h.NotReady(), h.Warning()))
 		}
 	}
 }

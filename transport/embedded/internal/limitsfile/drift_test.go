@@ -1,6 +1,7 @@
 package limitsfile
 
 import (
+	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/tokenring/tokenring/node/members"
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 func TestFilesThatDifferForAMinute(t *testing.T) {
@@ -26,9 +28,9 @@ func TestFilesThatDifferForAMinute(t *testing.T) {
 	}{
 		{0, 2, 8, members.Active, "", 0},
 		{59, 2, 8, members.Active, "", 0},
-		{60, 2, 8, members.Active, "that of b ", 1},
+		{60, 2, 8, members.Active, " b ", 1},
 		{62, 2, 9, members.Active, "", 1},
-		{64, 2, 7, members.Active, "the same limits file again", 0},
+		{64, 2, 7, members.Active, "level=INFO", 0},
 		{66, 2, 8, members.Active, "", 0},
 		{200, 3, 8, members.Active, "", 0}, // it has restarted
 		{260, 3, 8, members.Dead, "", 0},
@@ -42,6 +44,9 @@ func TestFilesThatDifferForAMinute(t *testing.T) {
 		w.Compare(members.View{self, other}, begin.Add(time.Duration(step.second)*time.Second))
 		if got := testutil.ToFloat64(metrics); got != step.differ || !strings.Contains(log.String(), step.logs) || step.logs == "" && log.Len() > 0 {
 			t.Errorf("%+v: the metric is %v, and the log has %q", step, got, &log)
+		}
+		if _, message, logged := strings.Cut(log.String(), " msg="); logged {
+			golden.Text(t, fmt.Sprint("second ", step.second), message)
 		}
 	}
 }

@@ -3,11 +3,11 @@ package limitsfile
 import (
 	"context"
 	"fmt"
-	"strings"
 	"testing"
 
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/members"
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/transport/internal/survey"
 )
 
@@ -29,10 +29,10 @@ func TestTransferNeverMixesTwoFiles(t *testing.T) {
 	for _, c := range []struct {
 		name            string
 		anotherTransfer bool
-		want            string
+		want            string // the decoded records
 	}{
 		{"the file changes", false, "[1 1]"},
-		{"another node fetches the changed file", true, "has changed during the transfer"},
+		{"another node fetches the changed file", true, ""},
 	} {
 		source, serving := &fakeSource{digest: 1}, survey.New("b", 2, nil)
 		server := NewServer(serving, source, nil)
@@ -51,12 +51,12 @@ func TestTransferNeverMixesTwoFiles(t *testing.T) {
 			return nil, nil
 		}}
 		file, err := f.download(t.Context(), topic, members.Member{ID: "b", Boot: 2, Protocol: members.MaxProtocol})
-		if err != nil {
-			got = err.Error()
-		} else if file.Node != "b" || !file.IsFallback {
-			t.Errorf("%s: got %+v, want a fallback from b", c.name, file)
+		if c.anotherTransfer {
+			golden.Error(t, c.name, err)
+		} else if err != nil || file.Node != "b" || !file.IsFallback {
+			t.Errorf("%s: got %+v, %v, want a fallback from b", c.name, file, err)
 		}
-		if !strings.Contains(got, c.want) {
+		if got != c.want {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}
 	}
