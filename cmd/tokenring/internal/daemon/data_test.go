@@ -31,7 +31,7 @@ func TestDefaultData(t *testing.T) {
 		n.stop()
 		return n.logged()
 	}
-	const unused = "the configured data directory is not in use yet"
+	const unused = "in_use="
 	onVolume := "data: " + volume + "\n"
 
 	// The unit of earlier releases.
@@ -39,9 +39,7 @@ func TestDefaultData(t *testing.T) {
 		t.Errorf("the flag overrides the file silently:\n%s", log)
 	}
 	run("", "--default-data", 0)
-	if log := run(onVolume, "--default-data", 0); !strings.Contains(log, unused) {
-		t.Errorf("the field is ignored silently:\n%s", log)
-	}
+	expectLogged(t, run(onVolume, "--default-data", 0), unused)
 	run("data: "+filepath.Join(dir, "other")+"\n", "--default-data", 3, "--id=other") // the default directory is not its own
 	succeed(t, os.Rename(state, volume))
 	if log := run(onVolume, "--default-data", 0); strings.Contains(log, unused) || strings.Contains(log, "overridden_by") {

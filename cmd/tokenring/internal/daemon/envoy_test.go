@@ -108,7 +108,7 @@ func TestRulesReadAgain(t *testing.T) {
 		{"domain in two files", func() { file(t, "config/y", domainFile("shop", "7")) }, -1, 3, 3, `\"shop\" has rules in config/shop.yaml`},
 		{"removed", func() { remove(t, "config/y", "config/shop.yaml") }, 0, 4, 3, ""},
 		{"link to nothing", func() { link(t, "..data/gone", "config/z") }, -1, 4, 4, "no such file"},
-		{"all removed", func() { remove(t, "config/z", "config/x", "config/news.yaml") }, 0, 5, 4, "there are no Envoy rules"},
+		{"all removed", func() { remove(t, "config/z", "config/x", "config/news.yaml") }, 0, 5, 4, "level=WARN"},
 		{"a new one", func() { file(t, "config/a", domainFile("shop", "8")) }, 8, 6, 4, ""},
 		{"directory gone", func() { remove(t, "config") }, -1, 6, 5, "no such file"},
 	} {
@@ -120,6 +120,9 @@ func TestRulesReadAgain(t *testing.T) {
 		}
 		if !strings.Contains(w.log.String(), c.logged) || c.logged == "" && strings.Contains(w.log.String(), "level=ERROR") {
 			t.Errorf("%s: want %q, logged\n%s", c.name, c.logged, &w.log)
+		}
+		if c.logged == "level=WARN" {
+			expectLogged(t, w.log.String(), c.logged)
 		}
 	}
 }

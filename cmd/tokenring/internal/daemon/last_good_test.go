@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"encoding/json"
 	"fmt"
 	"log/slog"
 	"os"
@@ -15,6 +16,7 @@ import (
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/long"
 	"github.com/tokenring/tokenring/test/support/wait"
+	"github.com/tokenring/tokenring/transport/admin"
 )
 
 const (
@@ -24,25 +26,32 @@ const (
 `
 	withTypo     = "limits: [{name: api, rate: 100}]\n"
 	typoError    = "period is missing"
-	startsOnLast = "starting with the last good limits"
-	refusedFile  = "The changed limits file is invalid"
+	startsOnLast = ` from="` // the field that names the source of the last good limits
+	refusedFile  = "limits file"
 )
 
-// awaitAdvice waits until the admin page gives some advice, or no longer gives it.
-func (n *runningNode) awaitAdvice(text string, want bool) {
+// awaitAdvice waits until the admin page gives advice on a kind of file, or no longer gives it. It returns the advice.
+func (n *runningNode) awaitAdvice(kind string, want bool) (text string) {
 	n.t.Helper()
-	wait.For(n.t, harness.Slow, "a change of the advice "+text, func() bool {
-		_, overview := n.get("admin", "/v1/overview")
-		return strings.Contains(overview, text) == want
+	wait.For(n.t, harness.Slow, "a change of the advice on the "+kind, func() bool {
+		_, body := n.get("admin", "/v1/overview")
+		var overview admin.Overview
+		err := json.Unmarshal([]byte(body), &overview)
+		text = ""
+		for _, advice := range overview.Advice {
+			if advice.Check == "files" && strings.Contains(advice.Text, kind) {
+				text = advice.Text
+			}
+		}
+		return err == nil && (text != "") == want
 	})
+	return text
 }
 
 // expectLastGood checks a node that has started in spite of its limits file, and then mends that.
 func (n *runningNode) expectLastGood(path, source string) {
 	n.t.Helper()
-	if log := n.logged(); !strings.Contains(log, startsOnLast) || !strings.Contains(log, `from="`+source+`"`) {
-		n.t.Errorf("the node does not say that it has the limits of %s", source)
-	}
+	expectLogged(n.t, n.logged(), startsOnLast+source+`"`)
 	n.expectAllowed("api", "new", 3)
 	n.expectAllowed("api", "vip", 5)
 	n.expectAllowed("keys", "sk-1", 2)
@@ -175,7 +184,7 @@ func TestLastGoodRulesButNoLastGoodTokens(t *testing.T) {
 	dir := t.TempDir()
 	rules, tokens := filepath.Join(dir, "rules.yaml"), filepath.Join(dir, "tokens.yaml")
 	args := []string{"--envoy-config", rules, "--data", filepath.Join(dir, "data")}
-	const refused = "The changed Envoy rules are invalid"
+	const refused = "Envoy rules"
 	file(t, rules, domainFile("shop", "many"))
 	launch(t, args...).expectFailure("rules.yaml")
 	file(t, rules, domainFile("shop", "7"))

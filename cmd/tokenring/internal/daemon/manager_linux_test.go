@@ -4,8 +4,11 @@ import (
 	"net"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 // TestServiceManager tells a socket about a node that becomes ready and then leaves.
@@ -25,9 +28,12 @@ func TestServiceManager(t *testing.T) {
 		})
 		m.tellStopping(5 * time.Second)
 		got := []string{receive(t, socket), receive(t, socket), receive(t, socket)}
+		ready, status, _ := strings.Cut(got[1], "\nSTATUS=")
+		golden.Text(t, "status when ready", status)
+		got[1] = ready
 		want := []string{
 			"STATUS=not ready: two lines",
-			"READY=1\nSTATUS=started; run tokenring health for the current state",
+			"READY=1",
 			"STOPPING=1\nSTATUS=leaving\nEXTEND_TIMEOUT_USEC=30000000",
 		}
 		if !slices.Equal(got, want) {

@@ -76,14 +76,13 @@ func TestReferenceSettings(t *testing.T) {
 			t.Errorf("%s: %v, want %v", c.name, got, c.want)
 		}
 	}
-	for want, environ := range map[string][]string{
-		"GRPC_SERVER_USE_TLS: expected GRPC_SERVER_TLS_CERT and GRPC_SERVER_TLS_KEY too": {"GRPC_SERVER_USE_TLS=true", "GRPC_SERVER_TLS_KEY=tls.key"},
-		"GRPC_SERVER_TLS_CERT: open gone: no such file or directory":                     {"GRPC_SERVER_USE_TLS=true", "GRPC_SERVER_TLS_CERT=gone", "GRPC_SERVER_TLS_KEY=tls.key"},
-		"TOKENRING_REPLICAS: \"5\" is not a valid number: expected 0 to 1":               {"TOKENRING_REPLICAS=5"},
+	for fault, environ := range map[string][]string{
+		"GRPC_SERVER_USE_TLS":  {"GRPC_SERVER_USE_TLS=true", "GRPC_SERVER_TLS_KEY=tls.key"},
+		"GRPC_SERVER_TLS_CERT": {"GRPC_SERVER_USE_TLS=true", "GRPC_SERVER_TLS_CERT=gone", "GRPC_SERVER_TLS_KEY=tls.key"},
+		"TOKENRING_REPLICAS":   {"TOKENRING_REPLICAS=5"},
 	} {
-		if _, _, err := loadReference(t, environ...); message(err) != want {
-			t.Errorf("%q: error %v, want %s", environ, err, want)
-		}
+		_, _, err := loadReference(t, environ...)
+		expectRefusal(t, fault, err, fault)
 	}
 }
 
@@ -98,7 +97,7 @@ func TestReferenceWarnings(t *testing.T) {
 		want    string // "" is no warning
 	}{
 		{[]string{"TOKENRING_JOIN=a:1"}, ""},
-		{nil, "each replica counts alone: set TOKENRING_JOIN"},
+		{nil, "TOKENRING_JOIN"},
 		{[]string{"TOKENRING_JOIN=a:1", "REDIS_URL=r", "BACKEND_TYPE=redis"}, "variables=BACKEND_TYPE,REDIS_URL\n"},
 		{[]string{"TOKENRING_JOIN=a:1", "DEBUG_HOST=0.0.0.0"}, "address=127.0.0.1:6070 DEBUG_HOST=0.0.0.0\n"},
 		{[]string{"TOKENRING_JOIN=a:1", "DEBUG_HOST=::1"}, ""},
@@ -113,6 +112,9 @@ func TestReferenceWarnings(t *testing.T) {
 		r.warn(&s, s.logger(&out))
 		if lines := strings.Count(out.String(), "\n"); !strings.Contains(out.String(), c.want) || (c.want == "") != (lines == 0) || lines > 1 {
 			t.Errorf("%q: want one line with %q, logged\n%s", c.environ, c.want, &out)
+		}
+		if c.want != "" {
+			expectLogged(t, out.String(), c.want)
 		}
 	}
 }
@@ -171,9 +173,10 @@ func TestReferenceWaitsForFiles(t *testing.T) {
 		w := watchRules(t, path)
 		w.reader.waits = true
 		w.watcher = w.reader.watch(s.rulesSum)
-		if got := w.step(); got != -1 || !strings.Contains(w.log.String(), "there are no previous rules") {
+		if got := w.step(); got != -1 {
 			t.Errorf("%s: limit %d, logged\n%s", path, got, &w.log)
 		}
+		expectLogged(t, w.log.String(), "level=ERROR")
 		file(t, path, domainFile("shop", "5"))
 		if got := w.step(); got != 5 {
 			t.Errorf("%s: limit %d, want that of the file\n%s", path, got, &w.log)

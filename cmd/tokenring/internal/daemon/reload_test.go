@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/test/support/long"
 )
 
@@ -27,12 +28,15 @@ func TestReloadOnSignal(t *testing.T) {
 	n.reloads <- syscall.SIGHUP
 	n.awaitLog("reload finished")
 	n.expectAllowed("api", "a", 6)
-	n.awaitLog(`msg="changed settings need a restart" id=host settings=zone,max-keys` + "\n")
+	const changed = "id=host settings=zone,max-keys\n"
+	n.awaitLog(changed)
+	expectLogged(t, n.logged(), changed)
 	n.awaitLog("overridden_by=--drain")
 
 	file(t, config, "zoen: b\n")
 	n.reloads <- syscall.SIGHUP
-	n.awaitLog("the settings file is refused")
+	n.awaitLog("zoen")
+	expectLogged(t, n.logged(), "zoen")
 	n.expectAllowed("api", "b", 6)
 }
 
@@ -42,12 +46,12 @@ func TestSettingsThatWouldStopARestart(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	config, tokens := filepath.Join(dir, "config.yaml"), filepath.Join(dir, "tokens.yaml")
-	const good, refused = "zone: a\n", "The changed settings file is refused"
+	const good, refused = "zone: a\n", "settings file"
 	file(t, config, good)
 	n := runNode(t, "--config", config, "--data", filepath.Join(dir, "data"))
 	for _, bad := range []string{"zoen: a\n", "max-keys: many\n", "cluster: another\n"} {
 		file(t, config, bad)
-		n.awaitAdvice(refused, true)
+		golden.Text(t, "", n.awaitAdvice(refused, true))
 		file(t, config, good)
 		n.awaitAdvice(refused, false)
 	}

@@ -25,7 +25,7 @@ func TestTokensReadAgain(t *testing.T) {
 		text, want string
 		warned     bool
 	}{
-		{"", "tokens refused: the node keeps using the previous ones", false},
+		{"", "level=ERROR", false},
 		{"anonymous: false\ntokens: []", "tokens=0 anonymous=false", false},
 		{one, "tokens=1 anonymous=false", true}, // after the next start, they may
 		{"anonymous: true\n" + one, "tokens=1 anonymous=true", true},
@@ -35,6 +35,9 @@ func TestTokensReadAgain(t *testing.T) {
 		w.onChange([][]byte{[]byte(c.text)})
 		if !strings.Contains(out.String(), c.want) || strings.Contains(out.String(), "level=WARN") != c.warned {
 			t.Errorf("%q: want %q, warned %t:\n%s", c.text, c.want, c.warned, &out)
+		}
+		if c.text == "" {
+			expectLogged(t, out.String(), c.want)
 		}
 	}
 }

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
 	"net/netip"
 	"path/filepath"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/test/support/certs"
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/transport/embedded"
 )
 
@@ -205,10 +207,12 @@ func TestVariablesOfKubernetes(t *testing.T) {
 		"TOKENRING_HELP=true", "TOKENRING_TRUST_CLIENT=1",
 	} {
 		name, _, _ := strings.Cut(unknown, "=")
-		want := name + ": unknown variable: expected TOKENRING_ and the name of a flag of serve in capitals, with _ for -"
-		if _, err := loadFrom(t, nil, []string{unknown}); message(err) != want {
-			t.Errorf("%s: error %v, want %s", unknown, err, want)
+		_, err := loadFrom(t, nil, []string{unknown})
+		reason, named := strings.CutPrefix(message(err), name+": ")
+		if !named {
+			t.Errorf("%s: error %v", unknown, err)
 		}
+		golden.Text(t, "", reason)
 	}
 }
 
@@ -216,24 +220,24 @@ func TestHostName(t *testing.T) {
 	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
 	AddFlags(flags)
 	for _, c := range []struct {
-		name string
-		err  error
-		want string
+		name  string
+		err   error
+		fault string
 	}{
 		{"web-1.example.org", nil, ""},
 		{"my_host.", nil, ""},
-		{"", nil, `--id: the host name "" is not a valid node ID: set --id to ` + limits.NamesAllowed},
-		{strings.Repeat("h", 65), nil, `--id: the host name "` + strings.Repeat("h", 65) + `" is not a valid node ID: set --id to ` + limits.NamesAllowed},
-		{"", errors.New("no name"), `--id: read host name: no name: give the node a name with --id`},
+		{"", nil, "--id"},
+		{strings.Repeat("h", 65), nil, "--id"},
+		{"", errors.New("no name"), "--id"},
 	} {
 		s, err := Load(flags, nil, func() (string, error) { return c.name, c.err })
-		if message(err) != c.want || err == nil && s.ID != c.name {
-			t.Errorf("host name %q: id %q, error %v, want %s", c.name, s.ID, err, c.want)
+		expectRefusal(t, fmt.Sprintf("host name %s, error %v", c.name, c.err), err, c.fault)
+		if err == nil && s.ID != c.name {
+			t.Errorf("host name %q: id %q", c.name, s.ID)
 		}
 	}
-	if _, err := loadFrom(t, []string{"--id", ""}, nil); message(err) != `--id: "" is not a name: expected `+limits.NamesAllowed {
-		t.Errorf("an empty id: error %v", err)
-	}
+	_, err := loadFrom(t, []string{"--id", ""}, nil)
+	expectRefusal(t, "empty ID", err, "--id")
 }
 
 func TestLimitsFile(t *testing.T) {

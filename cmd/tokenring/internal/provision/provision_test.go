@@ -20,6 +20,7 @@ import (
 
 	"github.com/tokenring/tokenring/cmd/tokenring/internal/daemon"
 	"github.com/tokenring/tokenring/cmd/tokenring/internal/fixture"
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/transport/secure"
 )
 
@@ -81,15 +82,17 @@ func adds(t *testing.T, r Request) string {
 }
 
 // refuses runs a request that must fail and write nothing.
-func refuses(t *testing.T, r Request, want string) {
+func refuses(t *testing.T, r Request, want string) error {
 	t.Helper()
 	before := tree(t)
-	if _, err := Run(t.Context(), r); !strings.Contains(fixture.Message(err), want) {
+	_, err := Run(t.Context(), r)
+	if !strings.Contains(fixture.Message(err), want) {
 		t.Errorf("error %v, want one with %q", err, want)
 	}
 	if !maps.Equal(tree(t), before) {
 		t.Errorf("files have changed, with the error %q", want)
 	}
+	return err
 }
 
 // load loads the settings in a host's directory as serve does.
@@ -227,7 +230,7 @@ func TestBadDirectories(t *testing.T) {
 	run(t, request("a"))
 	refuses(t, request("a"), "already has these hosts")
 	refuses(t, request("A"), "same host")
-	refuses(t, renewal("b"), "not a host of this cluster")
+	golden.Error(t, "renewal of an unknown host", refuses(t, renewal("b"), `"b"`))
 	refuses(t, Request{Cluster: "other", Out: "out", Hosts: []string{"b"}}, `belongs to the cluster "shop"`)
 	for path, want := range map[string]string{
 		"ca": "is not empty", "ca/peer-ca.key": "incomplete", "ca/tls-ca.crt": "incomplete", "ca/gossip.keys": "incomplete", "ca/hosts": "incomplete",
@@ -237,7 +240,7 @@ func TestBadDirectories(t *testing.T) {
 		must(t, os.Rename("away", "out/"+path))
 	}
 	fixture.Directory(t, "out/c")
-	refuses(t, request("b", "c"), "not a host that init has completed")
+	golden.Error(t, "unfinished host", refuses(t, request("b", "c"), "out/c"))
 	fixture.File(t, "out/a/gossip.keys", "")
 	refuses(t, request("b"), "out/a/gossip.keys, which is invalid")
 }
@@ -295,9 +298,7 @@ func TestAddHostAfterARename(t *testing.T) {
 	run(t, request("a"))
 	r := request("b")
 	r.Cluster = "renamed"
-	if _, err := Run(t.Context(), r); !strings.Contains(fixture.Message(err), "write its new name into out/ca/cluster") {
-		t.Fatal(err)
-	}
+	golden.Error(t, "", refuses(t, r, "out/ca/cluster"))
 	fixture.File(t, "out/ca/cluster", "\ufeffrenamed\r\n")
 	adds(t, r)
 	if got := load(t, "out/b").Cluster; got != r.Cluster {

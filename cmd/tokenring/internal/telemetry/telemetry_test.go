@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/test/support/testneed"
 )
 
@@ -52,28 +53,29 @@ func TestExporterSelection(t *testing.T) {
 }
 
 func TestUnsupportedValues(t *testing.T) {
-	for pairs, want := range map[string]string{
-		"TRACES_EXPORTER=zipkin":                    `OTEL_TRACES_EXPORTER: "zipkin" is not supported: expected otlp, console or none`,
-		endpoint + "SDK_DISABLED=1":                 `OTEL_SDK_DISABLED: "1" is not supported: expected true or false`,
-		endpoint + "OTLP_TRACES_PROTOCOL=http/json": `OTEL_EXPORTER_OTLP_TRACES_PROTOCOL: "http/json" is not supported: expected http/protobuf or grpc`,
-		endpoint + "OTLP_COMPRESSION=zstd":          `OTEL_EXPORTER_OTLP_COMPRESSION: "zstd" is not supported: expected gzip or none`,
-		endpoint + "BSP_MAX_QUEUE_SIZE=99999999999": `OTEL_BSP_MAX_QUEUE_SIZE: "99999999999" is not supported: expected a number from 1 to `,
-		endpoint + "PROPAGATORS=b3":                 `OTEL_PROPAGATORS: "b3" is not supported`,
-		endpoint + "TRACES_SAMPLER=jaeger_remote":   `OTEL_TRACES_SAMPLER: "jaeger_remote" is not supported: expected always_on, `,
+	for pairs, variable := range map[string]string{
+		"TRACES_EXPORTER=zipkin":                    "OTEL_TRACES_EXPORTER",
+		endpoint + "SDK_DISABLED=1":                 "OTEL_SDK_DISABLED",
+		endpoint + "OTLP_TRACES_PROTOCOL=http/json": "OTEL_EXPORTER_OTLP_TRACES_PROTOCOL",
+		endpoint + "OTLP_COMPRESSION=zstd":          "OTEL_EXPORTER_OTLP_COMPRESSION",
+		endpoint + "BSP_MAX_QUEUE_SIZE=99999999999": "OTEL_BSP_MAX_QUEUE_SIZE",
+		endpoint + "PROPAGATORS=b3":                 "OTEL_PROPAGATORS",
+		endpoint + "TRACES_SAMPLER=jaeger_remote":   "OTEL_TRACES_SAMPLER",
 
-		endpoint + "TRACES_SAMPLER=traceidratio TRACES_SAMPLER_ARG=10%":             `OTEL_TRACES_SAMPLER_ARG: "10%" is not a ratio`,
-		endpoint + "TRACES_SAMPLER=parentbased_traceidratio TRACES_SAMPLER_ARG=NaN": `OTEL_TRACES_SAMPLER_ARG: "NaN" is not a ratio`,
+		endpoint + "TRACES_SAMPLER=traceidratio TRACES_SAMPLER_ARG=10%":             "OTEL_TRACES_SAMPLER_ARG",
+		endpoint + "TRACES_SAMPLER=parentbased_traceidratio TRACES_SAMPLER_ARG=NaN": "OTEL_TRACES_SAMPLER_ARG",
 
-		"OTLP_ENDPOINT=collector:4318":                           "OTEL_EXPORTER_OTLP_ENDPOINT is not an HTTP URL",
-		"OTLP_ENDPOINT=http://:4318":                             "OTEL_EXPORTER_OTLP_ENDPOINT is not an HTTP URL",
-		"OTLP_ENDPOINT=10.0.0.1:4317 OTLP_PROTOCOL=grpc":         "OTEL_EXPORTER_OTLP_ENDPOINT is not an HTTP URL",
-		"OTLP_ENDPOINT=grpc://collector:4317 OTLP_PROTOCOL=grpc": "OTEL_EXPORTER_OTLP_ENDPOINT is not an HTTP URL",
-		"OTLP_TRACES_ENDPOINT=ftp://ann:password@collector":      "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT is not an HTTP URL",
+		"OTLP_ENDPOINT=collector:4318":                           "OTEL_EXPORTER_OTLP_ENDPOINT",
+		"OTLP_ENDPOINT=http://:4318":                             "OTEL_EXPORTER_OTLP_ENDPOINT",
+		"OTLP_ENDPOINT=10.0.0.1:4317 OTLP_PROTOCOL=grpc":         "OTEL_EXPORTER_OTLP_ENDPOINT",
+		"OTLP_ENDPOINT=grpc://collector:4317 OTLP_PROTOCOL=grpc": "OTEL_EXPORTER_OTLP_ENDPOINT",
+		"OTLP_TRACES_ENDPOINT=ftp://ann:password@collector":      "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT",
 	} {
 		_, err := environmentOf(pairs).exporter()
-		if err == nil || !strings.HasPrefix(err.Error(), want) || strings.Contains(err.Error(), "password") {
-			t.Errorf("%s: %v, want %s", pairs, err, want)
+		if err == nil || !strings.HasPrefix(err.Error(), variable) || strings.Contains(err.Error(), "password") {
+			t.Errorf("%s: %v, want %s", pairs, err, variable)
 		}
+		golden.Error(t, strings.TrimPrefix(pairs, endpoint), err)
 	}
 }
 
