@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/tokenring/tokenring/node/datadir"
@@ -48,18 +47,13 @@ func TestBackupRefusesDirectories(t *testing.T) {
 	if err := os.WriteFile(file, []byte("no file of a node"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for path, problem := range map[string]string{
-		filepath.Join(other, "missing"): "the directory does not exist",
-		t.TempDir():                     "the directory is empty",
-		file:                            "it is not a directory",
-		other:                           "no file in it was written by a node",
-	} {
+	for name, path := range map[string]string{"missing": filepath.Join(other, "missing"), "empty": t.TempDir(), "file": file, "other files": other} {
 		var out, errs bytes.Buffer
 		code := run(t.Context(), []string{"backup", path}, &out, &errs)
-		want := path + ": " + problem + ": expected the --data directory"
-		if code != 1 || out.Len() > 0 || !strings.Contains(errs.String(), want) {
-			t.Errorf("exit code %d, %d bytes and %q: want %q", code, out.Len(), &errs, want)
+		if code != 1 || out.Len() > 0 {
+			t.Errorf("%s: exit code %d, %d bytes and %q", name, code, out.Len(), &errs)
 		}
+		expectPart(t, name, errs.String(), path+": …--data", path, "PATH")
 	}
 }
 
@@ -95,7 +89,8 @@ func TestBackupRefusesTerminal(t *testing.T) {
 	defer terminal.Close()
 	var errs bytes.Buffer
 	code := run(t.Context(), []string{"backup", t.TempDir()}, terminal, &errs)
-	if code != 1 || !strings.Contains(errs.String(), "standard output is a terminal: expected a file or a pipe") {
+	if code != 1 {
 		t.Errorf("exit code %d: %s", code, &errs)
 	}
+	expectPart(t, "", errs.String(), "terminal…")
 }

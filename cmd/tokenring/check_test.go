@@ -61,7 +61,7 @@ func TestCheckAndKeyWithPlans(t *testing.T) {
 		{"check calls,monthly k --plan pro --costs 1,50", 1, "denied, 10 of 100 left, 90 used, again THEN (limit monthly, plan pro, node a)\n" +
 			"  calls: not charged, 3 of 5 left\n  monthly, plan pro: denied, 10 of 100 left, 90 used, again THEN", ""},
 		{"check monthly k --plan pro --costs 30 --charge", 0,
-			"charged, 120 of 100 used, and the key owes tokens: allowed again THEN (limit monthly, plan pro, node a)", ""},
+			"charged, 120 of 100 used, … THEN (limit monthly, plan pro, node a)", ""},
 		{"check calls,monthly k --plan pro --costs=-1,-115", 0, "allowed, 4 of 5 left (limit calls, node a)\n" +
 			"  calls: allowed, 4 of 5 left\n  monthly, plan pro: allowed, 95 of 100 left, 5 used, full THEN", ""},
 		{"key show monthly k --plan pro", 0, "k in monthly, plan pro: 95 of 100 left, 5 used, full THEN (node a)", ""},
@@ -73,7 +73,7 @@ func TestCheckAndKeyWithPlans(t *testing.T) {
 
 		{"check calls,monthly k --costs 1", 2, "", "costs: "},
 		{"check calls,monthly k --costs 1,x", 2, "", "--costs"},
-		{"check calls,monthly k --costs 1,1 --cost 1", 2, "", "--cost and --costs exclude each other"},
+		{"check calls,monthly k --costs 1,1 --cost 1", 2, "", "--cost … --costs"},
 		{"check monthly k --plan \xff", 2, "", "UTF-8"},
 		{"check monthly k --anchor-day 0", 2, "", "anchor_day: "},
 		{"check monthly k --anchor-day x", 2, "", "--anchor-day"},
@@ -87,7 +87,7 @@ func TestCheckAndKeyWithPlans(t *testing.T) {
 type commandStep struct {
 	line        string
 	code        int
-	out, errors string // errors is a part
+	out, errors string // for expectText and expectPart
 }
 
 func runSteps(t *testing.T, prefix string, steps []commandStep) {
@@ -98,8 +98,10 @@ func runSteps(t *testing.T, prefix string, steps []commandStep) {
 		code := run(t.Context(), strings.Fields(prefix+c.line), &out, &errs)
 		got := times.ReplaceAllString(strings.TrimSuffix(out.String(), "\n"), "THEN")
 		got, _, _ = strings.Cut(got, "\n\nrule:") // TestSupportExplainsADenial in test/e2e/events has the rest
-		if code != c.code || got != c.out || !strings.Contains(errs.String(), c.errors) || c.errors == "" && errs.Len() > 0 {
-			t.Errorf("%s: exit code %d, errors %q, output\n%s\nexpected %d, %q and\n%s", c.line, code, &errs, got, c.code, c.errors, c.out)
+		if code != c.code || c.errors == "" && errs.Len() > 0 {
+			t.Errorf("%s: exit code %d, expected %d; errors %q", c.line, code, c.code, &errs)
 		}
+		expectText(t, c.line, got, c.out)
+		expectPart(t, c.line+" (stderr)", errs.String(), c.errors)
 	}
 }

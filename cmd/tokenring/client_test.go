@@ -10,8 +10,11 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"reflect"
+	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 // A fakeNode answers every request with the same status and body, and keeps the last request.
@@ -63,19 +66,21 @@ func TestCheck(t *testing.T) {
 		{429, `{"allowed":false,"burst":20,"remaining":0,"retry_after_ms":1500,"reset_after_ms":60000` + end, 1,
 			"denied, 0 of 20 left, again in 1.5s (limit api, node node-2)"},
 		{429, `{"allowed":false,"burst":20,"remaining":20,"retry_after_ms":-1,"reset_after_ms":0` + end, 1,
-			"denied, 20 of 20 left, a retry with this cost can never succeed (limit api, node node-2)"},
+			"denied, 20 of 20 left, …never… (limit api, node node-2)"},
 		{200, `{"allowed":true,"burst":20,"remaining":0,"limit":"api","degraded":true,"node":"node-1"}`, 0,
-			"allowed, by the failure policy (limit api, node node-1)"},
+			"allowed, …policy (limit api, node node-1)"},
 		{429, `{"allowed":false,"burst":20,"retry_after_ms":1000,"limit":"api","degraded":true,"node":"node-1"}`, 1,
-			"denied, by the replica or the failure policy, again in 1s (limit api, node node-1)"},
+			"denied, …replica…, again in 1s (limit api, node node-1)"},
 		{200, `{"allowed":true,"burst":20,"remaining":0,"reset_after_ms":60000,"shadow_denied":true` + end, 0,
 			"allowed (shadow mode would deny), 0 of 20 left, full in 1m0s (limit api, node node-2)"},
 	} {
 		n := &fakeNode{status: c.status, body: c.body + "\n"}
 		addr := n.start(t)
-		if code, out, errs := runAt(t, addr, "--addr", "check", "k"); code != c.code || out != c.want+"\n" || errs != "" {
-			t.Errorf("exit code %d, output %q, errors %q, want %d and %q", code, out, errs, c.code, c.want)
+		code, out, errs := runAt(t, addr, "--addr", "check", "k")
+		if code != c.code || errs != "" {
+			t.Errorf("%s: exit code %d, want %d; errors %q", c.body, code, c.code, errs)
 		}
+		expectText(t, c.want, out, c.want+"\n")
 		if code, out, errs := runAt(t, addr, "--addr", "check", "k", "-o", "json"); code != c.code || out != c.body+"\n" || errs != "" {
 			t.Errorf("JSON: exit code %d, output %q, errors %q, want %d and %q", code, out, errs, c.code, c.body)
 		}
@@ -112,9 +117,9 @@ func TestRefusals(t *testing.T) {
 		body   string
 		want   string // "" accepts any error
 	}{
-		{404, `{"error":{"code":"unknown_limit","message":"limit \"apo\" is not defined"}}`, `limit "apo" is not defined: tokenring limits get lists all limits`},
+		{404, `{"error":{"code":"unknown_limit","message":"limit \"apo\" is not defined"}}`, `limit "apo" is not defined: tokenring limits get …`},
 		{403, `{"error":{"code":"permission_denied","message":"no"}}`, "no"},
-		{404, `{"error":{"code":"not_found","message":"there is no \"/v1/members\""}}`, "ADDR is the wrong port of the node: expected its PORT port with --FLAG"},
+		{404, `{"error":{"code":"not_found","message":"there is no \"/v1/members\""}}`, "ADDR … PORT … --FLAG"},
 		{500, `boom`, ""},
 		{200, `{}`, ""},
 		{200, `{"members":null,"allowed":null}`, ""},
@@ -133,8 +138,11 @@ func TestRefusals(t *testing.T) {
 			port := map[string]string{"--addr": "HTTP", "--admin": "admin"}[cmd.flag]
 			want := strings.NewReplacer("ADDR", addr, "PORT", port, "--FLAG", cmd.flag).Replace(c.want)
 			errs = strings.Replace(errs, "limits get --admin "+addr, "limits get", 1)
-			if code != cmd.code || out != "" || strings.Count(errs, "\n") != 1 || len(errs) > 500 || want != "" && errs != "tokenring: "+want+"\n" {
+			if code != cmd.code || out != "" || strings.Count(errs, "\n") != 1 || len(errs) > 500 {
 				t.Errorf("%q at %d %.60q: exit code %d, output %q, errors %q", cmd.args, c.status, c.body, code, out, errs)
+			}
+			if want != "" {
+				expectText(t, cmd.flag+": "+c.want, errs, "tokenring: "+want+"\n", addr, "ADDR")
 			}
 		}
 	}
@@ -152,19 +160,22 @@ func TestVariablesThatAreWrong(t *testing.T) {
 	t.Chdir(t.TempDir())
 	file(t, "ca.crt", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secured.Certificate().Raw})))
 	issueInto(t, "other")
-	for _, c := range []struct{ command, flag, addr, ca, token, want string }{
-		{"check k", "--addr", plain, "", "", "this node requires an access token: set TOKENRING_TOKEN"},
-		{"check k", "--addr", addr, "ca.crt", "x", "this node does not know the access token in TOKENRING_TOKEN"},
-		{"members", "--admin", plain, "", "x", "this node does not know the access token in TOKENRING_TOKEN"},
-		{"bench", "--addr", addr, "ca.crt", "x", "this node does not know the access token in TOKENRING_TOKEN"},
-		{"check k", "--addr", addr, "other/ca.crt", "", "the certificate of " + addr + " is not signed by a CA in the file that TOKENRING_CA names"},
-		{"check k", "--addr", "localhost:" + port, "ca.crt", "", "its certificate is not valid for this address: use a name or address from the certificate in --addr"},
+	for _, c := range []struct{ name, command, flag, addr, ca, token, fault string }{
+		{"no token", "check k", "--addr", plain, "", "", tokenVariable},
+		{"wrong token", "check k", "--addr", addr, "ca.crt", "x", tokenVariable},
+		{"wrong token", "members", "--admin", plain, "", "x", tokenVariable},
+		{"wrong token", "bench", "--addr", addr, "ca.crt", "x", tokenVariable},
+		{"wrong CA", "check k", "--addr", addr, "other/ca.crt", "", caVariable},
+		{"wrong host", "check k", "--addr", "localhost:" + port, "ca.crt", "", "--addr"},
 	} {
 		t.Setenv(caVariable, c.ca)
 		t.Setenv(tokenVariable, c.token)
-		if code, _, errs := runAt(t, c.addr, c.flag, strings.Fields(c.command)...); code == 0 || !strings.HasSuffix(errs, c.want+"\n") {
+		code, _, errs := runAt(t, c.addr, c.flag, strings.Fields(c.command)...)
+		if code == 0 || !strings.Contains(errs, c.fault) {
 			t.Errorf("%+v: exit code %d, %s", c, code, errs)
 		}
+		errs = regexp.MustCompile(`tls: .*localhost`).ReplaceAllString(errs, "TLS ERROR") // depends on the version of Go
+		golden.Text(t, c.command+", "+c.name, errs, c.addr, "ADDR")
 	}
 }
 
@@ -176,9 +187,10 @@ func TestNobodyAnswers(t *testing.T) {
 		args []string
 	}{{2, "--addr", []string{"check", "k"}}, {1, "--admin", []string{"members"}}, {1, "--admin", []string{"ring"}}, {1, "--addr", []string{"health"}}, {1, "--admin", []string{"limits", "get"}}} {
 		code, out, errs := runAt(t, addr, cmd.flag, cmd.args...)
-		if code != cmd.code || out != "" || !strings.Contains(errs, "nothing listens at "+addr+": start a node with tokenring serve, or name another node with "+cmd.flag) || strings.Count(errs, "\n") != 1 {
+		if code != cmd.code || out != "" || strings.Count(errs, "\n") != 1 {
 			t.Errorf("%q: exit code %d, output %q, errors %q", cmd.args, code, out, errs)
 		}
+		expectPart(t, cmd.args[0], errs, addr+"…"+cmd.flag, addr, "ADDR")
 	}
 }
 
@@ -240,14 +252,11 @@ func TestMembersWithBrokenLinks(t *testing.T) {
 		`{"from":"a","to":"b","port":"peer","addr":"10.0.0.2:7947","relayed":true,"via":["c","d"]},` +
 		`{"from":"a","to":"c","port":"gossip","addr":"10.0.0.3:7946","relayed":true},` +
 		`{"from":"b","to":"e","port":"peer","addr":"10.0.0.5:7947","relayed":false}]}`}
-	const table = "\nBroken links:\n" +
-		"FROM  TO  PORT    ADDR           RELAYED\n" +
-		"a     b   peer    10.0.0.2:7947  through c, d\n" +
-		"a     c   gossip  10.0.0.3:7946  over another connection between the two\n" +
-		"b     e   peer    10.0.0.5:7947  no\n"
-	if code, out, errs := runAt(t, n.start(t), "--admin", "members"); code != 0 || !strings.HasSuffix(out, table) || errs != "" {
-		t.Errorf("exit code %d, output\n%s\nerrors %q, want\n%s", code, out, errs, table)
+	code, out, errs := runAt(t, n.start(t), "--admin", "members")
+	if code != 0 || errs != "" {
+		t.Errorf("exit code %d, errors %q", code, errs)
 	}
+	expectText(t, "", out, "…10.0.0.2:7947…c, d\n…10.0.0.3:7946…10.0.0.5:7947  no\n")
 }
 
 func TestMembersWithSlowLinksAndMembers(t *testing.T) {
@@ -270,9 +279,10 @@ func TestMembersWithSlowLinksAndMembers(t *testing.T) {
 func TestRemoveKey(t *testing.T) {
 	n := &fakeNode{status: 200, body: `{"keys":[{"name":"1f2e3d4c","in_use":true}]}`}
 	code, out, errs := runAt(t, n.start(t), "--admin", "keyring", "remove", "5b6a7988")
-	if code != 0 || n.got != `POST /v1/keyring/remove {"key":"5b6a7988"}` || !strings.Contains(out, "1f2e3d4c") || !strings.Contains(errs, "--gossip-keys file of each node") {
+	if code != 0 || n.got != `POST /v1/keyring/remove {"key":"5b6a7988"}` || !strings.Contains(out, "1f2e3d4c") {
 		t.Errorf("exit code %d, output %q, errors %q; the node got %q", code, out, errs, n.got)
 	}
+	expectPart(t, "", errs, "--gossip-keys…")
 }
 
 func TestRing(t *testing.T) {
@@ -304,12 +314,14 @@ func TestRing(t *testing.T) {
 		{some, nil, summary},
 		{some, []string{"--partitions"}, list},
 		{some, []string{"-o", "json"}, some + "\n"},
-		{`{"node":"a","ready":true,"partitions":[]}`, nil, "a is ready\nthe backend is Redis, so no node owns a partition\n"},
+		{`{"node":"a","ready":true,"partitions":[]}`, nil, "a is ready\n…Redis…\n"},
 	} {
 		n := &fakeNode{status: 200, body: c.body}
-		if code, out, errs := runAt(t, n.start(t), "--admin", append([]string{"ring"}, c.args...)...); code != 0 || out != c.want || errs != "" {
-			t.Errorf("%q: exit code %d, output\n%s\nerrors %q, want\n%s", c.args, code, out, errs, c.want)
+		code, out, errs := runAt(t, n.start(t), "--admin", append([]string{"ring"}, c.args...)...)
+		if code != 0 || errs != "" {
+			t.Errorf("%q: exit code %d, errors %q", c.args, code, errs)
 		}
+		expectText(t, strings.Join(c.args, " "), out, c.want)
 		if n.got != "GET /v1/ring " {
 			t.Errorf("the node got %q", n.got)
 		}
@@ -332,26 +344,28 @@ func TestVersion(t *testing.T) {
 
 // The command bench refuses wrong flags before it sends a check.
 func TestBenchRefuses(t *testing.T) {
-	for _, c := range []struct{ args, want string }{
-		{"--callers 0", "--callers: 0 is out of range: expected 1 to 10000"},
-		{"--keys 10000001", "--keys: 10000001 is out of range: expected 1 to 10000000"},
-		{"--batch 1001", "--batch: 1001 is out of range: expected 1 to 1000"},
-		{"--duration 0s", "--duration must be above zero, and --warmup zero or more"},
-		{"--warmup -1s", "--duration must be above zero, and --warmup zero or more"},
-		{"--rate 0", "expected a whole number of checks per period, such as 5000/s or 30/m, above 0 and at most 100000000/s"},
-		{"--rate -5/s", "above 0"},
-		{"--rate 2.5/s", "expected a whole number"},
-		{"--rate 100000001", "at most 100000000/s"},
-		{"--rate 30/m --batch 6", "--rate: 0.5 checks per second do not fill a batch of 6 in 10s"},
-		{"--protocol udp", `"--protocol" flag: expected http, grpc or client`},
-		{"--spread even", `"--spread" flag: expected uniform, zipf or hot`},
-		{"--addr 127.0.0.1", `"127.0.0.1" is not an address`},
-		{"hot", `unexpected argument "hot": expected only flags`},
+	for _, line := range []string{
+		"--callers 0",
+		"--keys 10000001",
+		"--batch 1001",
+		"--duration 0s",
+		"--warmup -1s",
+		"--rate 0",
+		"--rate -5/s",
+		"--rate 2.5/s",
+		"--rate 100000001",
+		"--rate 30/m --batch 6",
+		"--protocol udp",
+		"--spread even",
+		"--addr 127.0.0.1",
+		"hot",
 	} {
-		code, out, errs := runAt(t, unusedAddr(t), "--addr", append([]string{"bench"}, strings.Fields(c.args)...)...)
-		if code != 1 || out != "" || !strings.Contains(errs, c.want) {
-			t.Errorf("bench %s: exit code %d, printed %q and %q, want %q", c.args, code, out, errs, c.want)
+		args := strings.Fields(line)
+		code, out, errs := runAt(t, unusedAddr(t), "--addr", append([]string{"bench"}, args...)...)
+		if code != 1 || out != "" || !strings.Contains(errs, args[0]) {
+			t.Errorf("bench %s: exit code %d, printed %q and %q", line, code, out, errs)
 		}
+		golden.Text(t, line, errs)
 	}
 	if code, _, errs := runAt(t, unusedAddr(t), "--addr", "bench"); code != 1 || !strings.Contains(errs, "nothing listens") {
 		t.Errorf("nobody there: exit code %d, %q", code, errs)

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,6 +21,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/cmd/tokenring/internal/localcluster"
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/test/support/harness"
 )
 
@@ -182,11 +184,13 @@ func (r *running) wait(t *testing.T, b *buffer, want string) {
 	}
 }
 
-const lastWords = "Press Ctrl-C to stop the cluster."
+// lastWords is in the last line that cluster prints when its nodes are ready.
+const lastWords = "Ctrl-C"
 
 func TestClusterRunsAndStops(t *testing.T) {
 	r := play(t, 3, "well")
 	r.wait(t, &r.out, lastWords)
+	golden.Text(t, "", regexp.MustCompile(".*"+lastWords+"(?s:.*)").FindString(r.out.String()))
 	for _, n := range r.local {
 		for _, want := range []string{n.ID + "  http " + n.HTTP + "  grpc " + n.GRPC + "  admin " + n.Admin + "\n", "  gossip " + n.Gossip + "  peer " + n.Peer + "  pid ",
 			"\ncurl -i 'http://" + n.HTTP + "/v1/check?key=user:1'\n"} {
@@ -236,9 +240,7 @@ func die(t *testing.T, n localcluster.Node) {
 
 func TestClusterEndsWhenANodeCannotStart(t *testing.T) {
 	r := play(t, 3, "fail node-2")
-	if err := <-r.ended; message(err) != "node-2 exited before it was ready: exit status 1" {
-		t.Errorf("error %v", err)
-	}
+	expectText(t, "", message(<-r.ended), "node-2 …: exit status 1")
 	if want := "node-2 | listen: address already in use\n"; !strings.Contains(r.log.String(), want) {
 		t.Errorf("%q is missing from\n%s", want, &r.log)
 	}

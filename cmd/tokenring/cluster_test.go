@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -54,20 +55,19 @@ func TestPlanClusterErrors(t *testing.T) {
 		nodes, base, gossip int
 		want                string
 	}{
-		{0, 8080, 7946, "--nodes: 0 is out of range: expected 1 to 100"},
-		{101, 8080, 7946, "--nodes: 101 is out of range: expected 1 to 100"},
-		{-1, 8080, 7946, "--nodes: -1 is out of range: expected 1 to 100"},
-		{3, 0, 7946, "--base-port: 0 is out of range: expected 1 to 65513 for 3 nodes"},
-		{3, 65514, 7946, "--base-port: 65514 is out of range: expected 1 to 65513 for 3 nodes"},
-		{3, 8080, -5, "--gossip-base-port: -5 is out of range: expected 1 to 65514 for 3 nodes"},
-		{3, 8080, 65515, "--gossip-base-port: 65515 is out of range: expected 1 to 65514 for 3 nodes"},
-		{1, 8080, 8079, "--gossip-base-port: 127.0.0.1:8080 would be used by node-1 and node-1: expected a port further from --base-port"},
-		{3, 8080, 8070, "--gossip-base-port: 127.0.0.1:8080 would be used by node-1 and node-2: expected a port further from --base-port"},
-		{3, 8080, 8102, "--gossip-base-port: 127.0.0.1:8102 would be used by node-1 and node-3: expected a port further from --base-port"},
+		{0, 8080, 7946, "--nodes: 0 … 1 to 100"},
+		{101, 8080, 7946, "--nodes: 101 … 1 to 100"},
+		{-1, 8080, 7946, "--nodes: -1 … 1 to 100"},
+		{3, 0, 7946, "--base-port: 0 … 1 to 65513…"},
+		{3, 65514, 7946, "--base-port: 65514 … 1 to 65513…"},
+		{3, 8080, -5, "--gossip-base-port: -5 … 1 to 65514…"},
+		{3, 8080, 65515, "--gossip-base-port: 65515 … 1 to 65514…"},
+		{1, 8080, 8079, "--gossip-base-port: 127.0.0.1:8080 … node-1 … node-1…"},
+		{3, 8080, 8070, "--gossip-base-port: 127.0.0.1:8080 … node-1 … node-2…"},
+		{3, 8080, 8102, "--gossip-base-port: 127.0.0.1:8102 … node-1 … node-3…"},
 	} {
-		if _, err := planCluster(c.nodes, c.base, c.gossip, nil); message(err) != c.want {
-			t.Errorf("%+v: error %v", c, err)
-		}
+		_, err := planCluster(c.nodes, c.base, c.gossip, nil)
+		expectText(t, fmt.Sprint(c.nodes, c.base, c.gossip), message(err), c.want)
 	}
 	if _, err := planCluster(3, 65513, 65506, nil); err != nil {
 		t.Errorf("the highest ports: %v", err)
@@ -85,19 +85,20 @@ func TestExtraFlags(t *testing.T) {
 		{0, nil, "--drain 0s", ""},
 		{0, []string{"--limits=l.yaml", "--trust-client-id"}, "--drain 0s --limits=l.yaml --trust-client-id", ""},
 		{0, []string{"--replicas", "0", "--drain", "2s"}, "--replicas 0 --drain 2s", ""},
-		{-1, []string{"x"}, "", `unexpected argument "x": expected only flags`},
-		{1, []string{"x", "--replicas=0"}, "", `unexpected argument "x": expected only flags`},
-		{0, []string{"x"}, "", `after --: unexpected argument "x": expected only flags`},
-		{0, []string{"--nope"}, "", `after --: unknown flag: --nope`},
-		{0, []string{"--limits"}, "", `after --: flag needs an argument: --limits`},
-		{0, []string{"-h"}, "", `--help after --: expected settings, which tokenring serve --help lists`},
-		{0, []string{"--id=a"}, "", `--id after --: remove it, since the command gives each node its own value`},
-		{0, []string{"--http", ":1"}, "", `--http after --: remove it, since the command gives each node its own value`},
-		{0, []string{"--join", "a:1"}, "", `--join after --: remove it, since the command gives each node its own value`},
+		{-1, []string{"x"}, "", `…"x"…`},
+		{1, []string{"x", "--replicas=0"}, "", `…"x"…`},
+		{0, []string{"x"}, "", `…"x"…`},
+		{0, []string{"--nope"}, "", "…--nope"},
+		{0, []string{"--limits"}, "", "…--limits"},
+		{0, []string{"-h"}, "", "--help …"},
+		{0, []string{"--id=a"}, "", "--id …"},
+		{0, []string{"--http", ":1"}, "", "--http …"},
+		{0, []string{"--join", "a:1"}, "", "--join …"},
 	} {
 		got, err := extraFlags(c.dash, c.args)
-		if strings.Join(got, " ") != c.want || message(err) != c.wantError {
+		if strings.Join(got, " ") != c.want {
 			t.Errorf("%d %q: %q, error %v", c.dash, c.args, got, err)
 		}
+		expectText(t, fmt.Sprint(c.dash, c.args), message(err), c.wantError)
 	}
 }

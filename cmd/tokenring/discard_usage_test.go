@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/transport/client"
 	"github.com/tokenring/tokenring/transport/embedded"
 )
@@ -120,7 +121,7 @@ func TestResetIsAnAcceptedGap(t *testing.T) {
 	n.expect("usage api", 0, "accepted: a key was reset")
 	n.expect("usage api -o csv", 0, "accepted: a key was reset")
 	n.expect("usage api -o json", 0, `"accepted_for":"a key was reset"`)
-	n.expect("doctor --ignore data", 0, "Start every node with --protect-usage")
+	n.expect("doctor --ignore data", 0, "Action: .*--protect-usage")
 }
 
 func TestUsageAtRiskFailsDoctorUntilItIsAccepted(t *testing.T) {
@@ -165,7 +166,7 @@ func TestCountedSince(t *testing.T) {
 		n.expect(command+at.AddDate(0, 0, -1).Format(time.DateOnly), 2, "later than --counted-since")
 	}
 	for _, invalid := range []string{"", "yesterday", "2027-02-30"} {
-		n.expect("usage api --counted-since="+invalid, 1, "is not a date or a time")
+		golden.Text(t, invalid, n.expect("usage api --counted-since="+invalid, 1, ".*--counted-since.*"))
 	}
 	n.addr = (&fakeNode{status: 200, body: `{"usage":[],"complete":true}`}).start(t)
 	n.expect("usage api --counted-since 2099-01-01", 2, "cannot be checked")

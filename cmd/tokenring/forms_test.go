@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"encoding/binary"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -46,27 +47,27 @@ func TestFormsOfLimitsFiles(t *testing.T) {
 		{"days", strings.Replace(plain, "100/m", "100/7d", 1), "valid: 1 limit"},
 		{"zeros in front", strings.Replace(plain, "20", "020", 1), "valid: 1 limit"},
 		{"key of several lines", plain + "    overrides:\n      - key: |\n          user:1\n        burst: 5\n",
-			"warning: limits.yaml:6: limits[0].overrides[0].key: begins or ends with a space or a line end"},
+			"warning: limits.yaml:6: limits[0].overrides[0].key: …"},
 		{"network as one of its addresses", plain + "    overrides:\n      - key: 203.0.113.7/8\n        burst: 5\n",
-			"warning: limits.yaml:6: limits[0].overrides[0].key: 203.0.113.7/8 means 203.0.0.0/8: write that, or 203.0.113.7"},
+			"warning: limits.yaml:6: limits[0].overrides[0].key: 203.0.113.7/8 … 203.0.0.0/8…203.0.113.7"},
 		{"one network in two ways", plain + "    overrides:\n      - {key: 10.0.0.0/8, burst: 5}\n      - {key: 10.1.2.3/8, burst: 6}\n",
-			"limits.yaml:7: limits[0].overrides[1].key: is for the same clients as the override on line 6, and only one of the two counts: remove one"},
+			"limits.yaml:7: limits[0].overrides[1].key: …line 6"},
 		{"two addresses of one client", plain + "    overrides:\n      - {key: '2001:db8::1', burst: 5}\n      - {key: '2001:db8::2', burst: 6}\n",
-			"limits.yaml:7: limits[0].overrides[1].key: is for the same clients as the override on line 6"},
+			"limits.yaml:7: limits[0].overrides[1].key: …line 6"},
 		{"address with a port", plain + "    overrides:\n      - {key: '10.0.0.5:443', burst: 5}\n",
-			"warning: limits.yaml:6: limits[0].overrides[0].key: looks like an IP address but is not one"},
+			"warning: limits.yaml:6: limits[0].overrides[0].key: …"},
 
 		{"burst with a dot between thousands", strings.Replace(plain, "20", "20.000", 1),
-			`! limits.yaml:4: limits[0].burst: "20.000" is ambiguous, since the dot may separate thousands: expected 20000 or 20`},
-		{"Latin-1", plain + "  # f\xfcr\n", "! limits.yaml:5: has a character that is not in UTF-8: save the file as UTF-8"},
-		{"star", plain + "    overrides:\n      - key: *all\n        burst: 5\n", "! limits.yaml:6: *all is a YAML alias, but the file has no anchor &all: put it in quotes if it is text"},
-		{"two documents", plain + "---\n" + plain, "! limits.yaml:5: a second document: expected only one"},
-		{"tabs", "limits:\n\t- name: api\n", "! limits.yaml:2: begins with a tab: expected spaces"},
-		{"dash without a space", "limits:\n  -name: api\n    rate: 1/s\n", "! limits.yaml:2: has a dash without a space after it"},
-		{"two colons", plain + "    overrides:\n      - key: user: 1\n", "! limits.yaml:6: has a second colon: put the text after the first one in quotes"},
-		{"switch that is a word", plain + "    shadow: perhaps\n", `! limits.yaml:5: limits[0].shadow: "perhaps" is not a boolean: expected true or false`},
-		{"comment in JSON", "{\n  // none yet\n  \"limits\": []\n}", "! limits.yaml:2: has a comment, which JSON does not allow"},
-		{"last limit commented out", "limits:\n  # - {name: api, rate: 1/s}\n", "! limits.yaml:1: limits: null is not a list: expected - before each entry, or [] for none"},
+			`! limits.yaml:4: limits[0].burst: "20.000" … 20000 or 20`},
+		{"Latin-1", plain + "  # f\xfcr\n", "! limits.yaml:5: "},
+		{"star", plain + "    overrides:\n      - key: *all\n        burst: 5\n", "! limits.yaml:6: *all "},
+		{"two documents", plain + "---\n" + plain, "! limits.yaml:5: "},
+		{"tabs", "limits:\n\t- name: api\n", "! limits.yaml:2: "},
+		{"dash without a space", "limits:\n  -name: api\n    rate: 1/s\n", "! limits.yaml:2: "},
+		{"two colons", plain + "    overrides:\n      - key: user: 1\n", "! limits.yaml:6: "},
+		{"switch that is a word", plain + "    shadow: perhaps\n", `! limits.yaml:5: limits[0].shadow: "perhaps" `},
+		{"comment in JSON", "{\n  // none yet\n  \"limits\": []\n}", "! limits.yaml:2: "},
+		{"last limit commented out", "limits:\n  # - {name: api, rate: 1/s}\n", "! limits.yaml:1: limits: null "},
 		{"nothing", "", "! limits.yaml:1: the file is empty"},
 	} {
 		t.Chdir(t.TempDir())
@@ -74,8 +75,18 @@ func TestFormsOfLimitsFiles(t *testing.T) {
 		var out, errs bytes.Buffer
 		code := run(t.Context(), []string{"validate", "limits.yaml"}, &out, &errs)
 		want, wrong := strings.CutPrefix(c.want, "! ")
-		if text := out.String() + errs.String(); !strings.Contains(text, want) || (code != 0) != wrong {
+		text := out.String() + errs.String()
+		expectPart(t, c.name, text, want)
+		if (code != 0) != wrong {
 			t.Errorf("%s: exit code %d, %s\nwant %s", c.name, code, text, c.want)
+		}
+		if wrong {
+			// The wording belongs to the parser, and is recorded by its tests.
+			_, err := limits.Parse([]byte(c.file), limits.Allow)
+			_, reason, found := strings.Cut(message(err), ": ")
+			if !found || !strings.Contains(text, reason) {
+				t.Errorf("%s: validate says %q, but the parser %v", c.name, text, err)
+			}
 		}
 		if _, err := loadFrom(t, []string{"--limits=limits.yaml"}, nil); (err != nil) != wrong {
 			t.Errorf("%s: serve says %v", c.name, err)
@@ -109,19 +120,20 @@ func TestFormsOfSettings(t *testing.T) {
 		{config: inUTF16("idle-ttl: 7d\n")},
 		{environ: []string{"TOKENRING_TRUSTED_CALLERS="}},
 		{environ: []string{"TOKENRING_JOIN="}},
-		{environ: []string{"TOKENRING_JOIN=,"}, want: `TOKENRING_JOIN: "," has no address: expected host:port of another node, or leave it out for a single-node cluster`},
-		{args: []string{"--join= , "}, want: `--join: " , " has no address`},
+		{environ: []string{"TOKENRING_JOIN=,"}, want: `TOKENRING_JOIN: "," …`},
+		{args: []string{"--join= , "}, want: `--join: " , " …`},
 		{config: "# one\nhttp: [::1]:8080\n", want: "config.yaml:2: put [::1]:8080 in quotes"},
-		{config: "Max_Keys: 1\n", want: `config.yaml:1: "Max_Keys" is not a field: did you mean max-keys?`},
-		{config: "id: a\n  drain: 5s\n", want: "config.yaml:2: is indented by 2: expected 0, as the field on line 1"},
+		{config: "Max_Keys: 1\n", want: `config.yaml:1: "Max_Keys" … max-keys`},
+		{config: "id: a\n  drain: 5s\n", want: "config.yaml:2: … 2… 0… line 1"},
 		{config: "max-keys: 20.000\n", want: `config.yaml:1: max-keys: "20.000" is ambiguous`},
 		{args: []string{"--max-keys=20.000"}, want: `--max-keys: "20.000" is ambiguous`},
 		{environ: []string{"TOKENRING_MAX_KEYS=20.000"}, want: `TOKENRING_MAX_KEYS: "20.000" is ambiguous`},
-		{config: "id: a\n# f\xfcr\n", want: "config.yaml:2: has a character that is not in UTF-8: save the file as UTF-8"},
+		{config: "id: a\n# f\xfcr\n", want: "config.yaml:2: …UTF-8"},
 	} {
 		file(t, "config.yaml", c.config)
 		_, err := loadFrom(t, append(c.args, "--config=config.yaml"), c.environ)
-		if got := message(err); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+		expectPart(t, fmt.Sprint(c.args, c.environ, c.config), message(err), c.want)
+		if (err == nil) != (c.want == "") {
 			t.Errorf("%q %q %q: %v, want %q", c.args, c.environ, c.config, err, c.want)
 		}
 	}
@@ -134,17 +146,18 @@ func TestFormsOfFlags(t *testing.T) {
 		t.Errorf("--burst 010 is %s, %v", burst.Flag("burst").Value, err)
 	}
 	for line, want := range map[string]string{
-		"limits set api --shadow false":   `unexpected argument "false": expected --shadow=false`,
-		"serve --trust-client-id true":    `unexpected argument "true": expected --trust-client-id=true`,
-		"limits set api --burst 0x10":     `"0x10" is not a whole number`,
-		"cluster -- --trust-client-id no": `unexpected argument "no"`,
+		"limits set api --shadow false":   "…--shadow=false",
+		"serve --trust-client-id true":    "…--trust-client-id=true",
+		"limits set api --burst 0x10":     `"0x10" …`,
+		"cluster -- --trust-client-id no": `…"no"`,
 		"check a --cost 1.000":            `expected 1000 or 1`,
-		"check a --cost 1.5":              `"1.5" is not a whole number`,
+		"check a --cost 1.5":              `"1.5" …`,
 	} {
 		var out, errs bytes.Buffer
-		if code := run(t.Context(), strings.Fields(line), &out, &errs); code == 0 || !strings.Contains(errs.String(), want) {
+		if code := run(t.Context(), strings.Fields(line), &out, &errs); code == 0 {
 			t.Errorf("%s: exit code %d, %s, want %s", line, code, &errs, want)
 		}
+		expectPart(t, line, errs.String(), want)
 	}
 }
 

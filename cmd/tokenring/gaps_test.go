@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 )
@@ -18,20 +19,15 @@ func TestGaps(t *testing.T) {
 	for _, c := range []struct{ body, format, want string }{
 		{`{"gaps":[]}`, "text", "No open gaps.\n"},
 		{list, "json", list + "\n"},
-		{list, "text", `g1  silent from 2027-01-17T12:00:00Z to now (partitions: 3, node n)
-  Limits:    api, plan
-  In doubt:  why
-  To close:  "do\x1b[2J"
-
-To accept a loss: tokenring gaps accept ID --reason TEXT
-`},
+		{list, "text", `g1  silent …(partitions: 3, node n)…api, plan…why…"do\x1b[2J"…tokenring gaps accept…`},
 		{`{"gaps":[` + pending + `,` + pending + `]}`, "text", pendingIs + "\n" + pendingIs}, // neither can be accepted
 	} {
 		n := &fakeNode{status: 200, body: c.body + "\n"}
 		code, out, errs := runAt(t, n.start(t), "--admin", "gaps", "-o", c.format)
-		if code != 0 || out != c.want || n.got != "GET /v1/gaps " {
-			t.Errorf("after %q: exit code %d, %s\n%s\nwant\n%s", n.got, code, errs, out, c.want)
+		if code != 0 || n.got != "GET /v1/gaps " {
+			t.Errorf("after %q: exit code %d, %s", n.got, code, errs)
 		}
+		expectText(t, c.format, out, c.want)
 	}
 }
 
@@ -47,13 +43,14 @@ func TestHelpSaysThatGapsWorksByItself(t *testing.T) {
 func TestGapsAccept(t *testing.T) {
 	for _, c := range []struct{ reason, sent, remark string }{
 		{"it is gone ", `"it is gone "`, ""},
-		{`it is "gone"`, `"it is \"gone\""`, "It was already accepted, and keeps its reason: it is gone\n"},
+		{`it is "gone"`, `"it is \"gone\""`, "…: it is gone\n"},
 	} {
 		n := &fakeNode{status: 200, body: acceptedGap}
 		code, out, errs := runAt(t, n.start(t), "--admin", "gaps", "accept", "g/1", "--reason", c.reason)
-		if code != 0 || out != "Accepted: "+acceptedIs+"\n"+c.remark || n.got != `PUT /v1/gaps/g%2F1/accepted {"reason":`+c.sent+"}" {
+		if code != 0 || n.got != `PUT /v1/gaps/g%2F1/accepted {"reason":`+c.sent+"}" {
 			t.Errorf("after %q: exit code %d, %s%s", n.got, code, errs, out)
 		}
+		expectText(t, c.reason, out, "Accepted: "+acceptedIs+"\n"+c.remark)
 	}
 }
 
@@ -61,7 +58,7 @@ func TestGapsFails(t *testing.T) {
 	const (
 		noRoute = `{"error":{"code":"not_found","message":"there is nothing at \"/v1/gaps\""}}`
 		noGap   = `{"error":{"code":"not_found","message":"accept gap \"g1\": there is no such gap"}}`
-		foreign = "does not look like the admin port of a Tokenring node"
+		foreign = "…admin port"
 	)
 	for _, c := range []struct {
 		args    string
@@ -69,20 +66,22 @@ func TestGapsFails(t *testing.T) {
 		body    string
 		problem string
 	}{
-		{"gaps", 404, noRoute, "cannot list gaps: upgrade the node"},
+		{"gaps", 404, noRoute, "…upgrade"},
 		{"gaps", 200, "{}", foreign},
 		{"gaps acept", 0, "", "did you mean accept"},
 		{"gaps accept --reason why", 0, "", "expected tokenring gaps accept ID"},
 		{"gaps accept g1", 0, "", "--reason is missing"},
-		{"gaps accept .. --reason why", 0, "", `ID: ".." is not the ID of a gap`},
+		{"gaps accept .. --reason why", 0, "", `ID: ".." …`},
 		{"gaps accept g1 --reason why", 404, noGap, "there is no such gap"},
 		{"gaps accept g1 --reason why", 200, "{" + silentGap + "}", foreign},
 	} {
 		n := &fakeNode{status: max(c.status, 200), body: c.body}
-		code, out, errs := runAt(t, n.start(t), "--admin", strings.Fields(c.args)...)
-		if code != 1 || out != "" || !strings.Contains(errs, c.problem) || (n.got == "") != (c.status == 0) {
-			t.Errorf("%s, after the request %q: exit code %d, %q and %q, want %q", c.args, n.got, code, out, errs, c.problem)
+		addr := n.start(t)
+		code, out, errs := runAt(t, addr, "--admin", strings.Fields(c.args)...)
+		if code != 1 || out != "" || (n.got == "") != (c.status == 0) {
+			t.Errorf("%s, after the request %q: exit code %d, %q and %q", c.args, n.got, code, out, errs)
 		}
+		expectPart(t, fmt.Sprintf("%s, status %d", c.args, c.status), errs, c.problem, addr, "ADDR")
 	}
 }
 
@@ -93,14 +92,17 @@ func TestUsageWithOpenAndAcceptedGaps(t *testing.T) {
 		code   int
 		said   string
 	}{
-		{`"complete":false,"incomplete":[{"reason":"silent","message":"why"}],"gaps":[{` + silentGap + `}]}`, 2, "run tokenring gaps to see how to close"},
+		{`"complete":false,"incomplete":[{"reason":"silent","message":"why"}],"gaps":[{` + silentGap + `}]}`, 2, "…tokenring gaps"},
 		// An accepted gap, such as that of a reset, does not hide an open one with the same start.
 		{`"complete":false,"incomplete":[{"reason":"not_kept"}],"gaps":[{"reason":"not_kept","id":"g2"},{"reason":"not_kept","accepted":true}]}`, 2, ", id g2\n"},
 		{`"complete":true,"gaps":[` + acceptedGap + `]}`, 0, "gap: " + acceptedIs + ", accepted: it is gone\n"},
 	} {
 		n := &fakeNode{status: 200, body: empty + c.status}
-		if code, out, errs := runAt(t, n.start(t), "--admin", "usage", "api"); code != c.code || !strings.Contains(out+errs, c.said) {
-			t.Errorf("exit code %d, %q and %q, want %d and %q", code, out, errs, c.code, c.said)
+		addr := n.start(t)
+		code, out, errs := runAt(t, addr, "--admin", "usage", "api")
+		if code != c.code {
+			t.Errorf("exit code %d, %q and %q, want %d", code, out, errs, c.code)
 		}
+		expectPart(t, "", out+errs, c.said, addr, "ADDR")
 	}
 }

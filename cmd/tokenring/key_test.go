@@ -41,8 +41,8 @@ func TestKeyCommandsSayWhatTheyDo(t *testing.T) {
 	}{
 		{"key show api acme", 0, []string{"95800 of 100000", "pro"}},
 		{"key show --all-limits free", 0, []string{"Out of quota in api until ", "key grant --admin ", " api free 300\n", "free in api: 0 of 1000 left"}},
-		{"key show --all-limits api free", 1, []string{"one key and no limit"}},
-		{"key show --all-limits free --limit api", 1, []string{"one key and no limit"}},
+		{"key show --all-limits api free", 1, []string{"--all-limits…"}},
+		{"key show --all-limits free --limit api", 1, []string{"--all-limits…"}},
 		{"usage api -o csv --wide", 0, []string{"period_end,plan,quota,overage", "Z,pro,100000,0", "Z,,1000,200"}},
 		{"key grant api free 300", 0, []string{"300"}},
 		{"usage api -o csv --wide", 0, []string{"Z,,1300,0"}},
@@ -51,12 +51,12 @@ func TestKeyCommandsSayWhatTheyDo(t *testing.T) {
 		{"key ban api 10.0.0.0/8 --for 7d", 0, []string{"banned"}},
 		{"key grant api 10.1.2.3 5 --for 1week", 0, []string{"the key is banned"}},
 		{"key unban api 10.1.2.3", 1, []string{"10.0.0.0/8"}},
-		{"key ban login anne", 0, []string{"banned", "warning: the key has no usage"}},
+		{"key ban login anne", 0, []string{"banned", "warning: …"}},
 		{"limits set gateway --key abc --burst 2", 0, []string{"write Bearer before it"}},
 		{"key unlock api acme", 1, []string{"has no lockout"}},
 		{"key unlock login ann", 0, []string{"ended its lockout"}},
 		{"key unlock login --all", 0, []string{"unlocked 1 key"}},
-		{"key reset api acme", 0, []string{"erased its usage of 4200", "key unlock and key grant", "--cost 4200 --plan pro"}},
+		{"key reset api acme", 0, []string{"erased its usage of 4200", "key unlock … key grant", "--cost 4200 --plan pro"}},
 		{"key reset api acne", 0, []string{"check its spelling"}},
 		{"key reset api fr*", 0, []string{"patterns and networks", "--all"}},
 		{"key reset api --all", 1, []string{"add --yes"}},
@@ -66,10 +66,15 @@ func TestKeyCommandsSayWhatTheyDo(t *testing.T) {
 		{"limits rm api", 0, []string{"dropped", "10.0.0.0/8", "grant"}},
 	} {
 		code, out, errs := runAt(t, ports.Admin.Addr().String(), "--admin", strings.Fields(step.command)...)
+		if code != step.code {
+			t.Errorf("%s: %d %s%s, expected %d", step.command, code, out, errs, step.code)
+		}
 		for _, text := range step.prints {
-			if code != step.code || !strings.Contains(out+errs, text) {
-				t.Errorf("%s: %d %s%s, expected %d and %q", step.command, code, out, errs, step.code, text)
+			got := out + errs
+			if strings.Contains(text, ellipsis) {
+				got = errs // stdout has local times
 			}
+			expectPart(t, step.command, got, text)
 		}
 	}
 }

@@ -12,7 +12,6 @@ func TestEditsOfColocatedLimits(t *testing.T) {
   - {name: requests, rate: 500/m, colocate_with: tokens}
   - {name: paced, rate: 1/s, max_wait: 1m}
 `
-	const moves = "colocate_with: in cluster mode the limit's buckets move"
 	t.Chdir(t.TempDir())
 	for name, text := range map[string]string{
 		"apart.yaml":    strings.Replace(vendor, ", colocate_with: tokens", "", 1),
@@ -26,23 +25,22 @@ func TestEditsOfColocatedLimits(t *testing.T) {
 	for _, c := range []struct {
 		args string
 		code int
-		want string // is printed once
+		want string // is printed once, up to its first ellipsis
 	}{
 		{"get requests", 0, "requests: 500/m, burst 500, colocate_with: tokens\n"},
 		{"get -o yaml", 0, "    max_pause: 10m\n"},
 		{"get -o yaml", 0, "    colocate_with: tokens\n"},
 		{"set tokens --burst 0", 0, "denies everything, max_pause: 10m"},
 		{"set tokens --unlimited", 0, "unlimited, max_pause: 10m"},
-		{"set u --unlimited --max-pause 1m", 0, "warning: max_pause: has no effect on unlimited keys"},
-		{"set requests --unset colocate-with", 0, "warning: " + moves},
-		{"set requests --unset colocate-with", 0, "lockout or pause ends. If this undoes an earlier move, the old buckets return"},
-		{"set requests --colocate-with paced", 0, `warning: colocate_with: a check of both "requests" and "paced" cannot wait`},
-		{"apply apart.yaml", 0, "warning: requests: " + moves},
-		{"apply apart.yaml --dry-run", 0, "warning: requests, once applied: " + moves},
+		{"set u --unlimited --max-pause 1m", 0, "warning: max_pause: …"},
+		{"set requests --unset colocate-with", 0, "warning: colocate_with: …"},
+		{"set requests --colocate-with paced", 0, `"requests" and "paced" …`},
+		{"apply apart.yaml", 0, "warning: requests: colocate_with: …"},
+		{"apply apart.yaml --dry-run", 0, "warning: requests, once applied: colocate_with: …"},
 		{"apply waits.yaml", 0, "cannot wait"},
 
-		{"rm tokens", 1, `limit "tokens" cannot be deleted, since limit "requests" is colocated with it`},
-		{"set tokens --secret", 1, "expected the same secret on both"},
+		{"rm tokens", 1, `limit "tokens" …"requests"`},
+		{"set tokens --secret", 1, "tokenring: …secret"},
 		{"set paced --colocate-with requests", 1, "chains are not followed"},
 		{"set tokens --concurrent 2", 1, "--unset max-pause"},
 		{"set tokens --max-pause 0", 1, "remove it with --unset max-pause"},
@@ -50,7 +48,9 @@ func TestEditsOfColocatedLimits(t *testing.T) {
 	} {
 		addr, _ := startRegistry(t, vendor)
 		code, out, errs := runAt(t, addr, "--admin", strings.Fields("limits "+c.args)...)
-		if code != c.code || strings.Count(out+errs, c.want) != 1 {
+		expectPart(t, c.args, out+errs, c.want, addr, "ADDR")
+		start, _, _ := strings.Cut(c.want, ellipsis)
+		if code != c.code || strings.Count(out+errs, start) != 1 {
 			t.Errorf("%s: exit code %d, output %q, errors %q, want %q", c.args, code, out, errs, c.want)
 		}
 	}

@@ -25,7 +25,7 @@ func TestDryRun(t *testing.T) {
 	before := r.Set()
 	const edited = "{name: api, rate: 1/s, shadow: true, overrides: [{key: a, burst: 4}, {key: c, unlimited: true}]}"
 	for _, c := range []struct{ limits, flags, want string }{
-		{api, "", "dry run: 0 to create, 0 to change, 0 to delete; nothing was changed\n"},
+		{api, "", "dry run: 0 …, 0 …, 0 …\n"},
 		{api, "-o json", `{"created":0,"changed":0,"deleted":0,"changes":[],"omitted":0}` + "\n"},
 		{edited, "--prune", `api: 1/s, burst 1, shadow: true (before: 1/s, burst 1)
 old: deleted (before: quota 1/day)
@@ -33,23 +33,23 @@ api for a: 1/s, burst 4 (before: 1/s, burst 2)
 api for b: deleted (before: 1/s, burst 3)
 api for c: unlimited (new)
 gone for vip: deleted (before: 1/s, burst 7, dormant)
-dry run: 1 to create, 2 to change, 3 to delete; nothing was changed
+dry run: 1 …, 2 …, 3 …
 `},
 		{"{name: gone, rate: 2/s}", "", `gone: 2/s, burst 2 (new)
 gone for vip: 1/s, burst 7 (before: 1/s, burst 7, dormant)
-dry run: 1 to create, 1 to change, 0 to delete; nothing was changed
+dry run: 1 …, 1 …, 0 …
 `},
 		{"{name: api, rate: 1/s, secret: true}", "", `api: 1/s, burst 1, secret: true (before: 1/s, burst 1)
-dry run: 0 to create, 1 to change, 0 to delete; nothing was changed
+dry run: 0 …, 1 …, 0 …
 `},
-		{"{name: api, quota: 1/day}", "", `tokenring: limit "api" has overrides with a rate, and would have a quota: ` +
-			"delete them first, or apply a limits file that changes both, with --prune if it lacks them\n"},
+		{"{name: api, quota: 1/day}", "", `tokenring: limit "api" …--prune…`},
 	} {
 		file(t, "l.yaml", "limits: ["+c.limits+"]")
 		code, out, errs := runAt(t, addr, "--admin", strings.Fields("limits apply --dry-run l.yaml "+c.flags)...)
-		if out+errs != c.want || (code == 0) != (errs == "") || r.Set() != before {
-			t.Errorf("%s %s: exit code %d, output\n%s%s\nwant no change and\n%s", c.limits, c.flags, code, out, errs, c.want)
+		if (code == 0) != (errs == "") || r.Set() != before {
+			t.Errorf("%s %s: exit code %d, output\n%s%s\nwant no change", c.limits, c.flags, code, out, errs)
 		}
+		expectText(t, c.limits+" "+c.flags, out+errs, c.want)
 	}
 }
 

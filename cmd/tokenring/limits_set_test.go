@@ -110,17 +110,18 @@ func TestWarningsOfCommands(t *testing.T) {
 		t.Fatal(err)
 	}
 	for args, want := range map[string]string{
-		"set daily --quota 5/24h":            `warning: timezone: has no effect on the quota "5/24h"`,
-		"set daily --key vip --quota 5/7d":   `warning: quota: "5/168h" ignores the time zone`,
-		"set api --key pro:* --rate 5/s":     "warning: --key contains *",
-		"apply l.yaml":                       "warning: l.yaml:2: limits[0].timezone: has no effect",
-		"apply l.yaml --dry-run":             "warning: l.yaml:2: limits[0].timezone: has no effect",
+		"set daily --quota 5/24h":            `warning: timezone: …"5/24h"…`,
+		"set daily --key vip --quota 5/7d":   `warning: quota: "5/168h" …`,
+		"set api --key pro:* --rate 5/s":     "warning: --key …*…",
+		"apply l.yaml":                       "warning: l.yaml:2: limits[0].timezone: …",
+		"apply l.yaml --dry-run":             "warning: l.yaml:2: limits[0].timezone: …",
 		"set daily --key vip --quota 5/week": "",
 	} {
 		addr, _ := startRegistry(t, someLimits+otherKinds)
 		code, _, errs := runAt(t, addr, "--admin", strings.Fields("limits "+args)...)
-		if code != 0 || !strings.HasPrefix(errs, want) || strings.Count(errs, "\n") != min(len(want), 1) {
+		if code != 0 || strings.Count(errs, "\n") != min(len(want), 1) {
 			t.Errorf("%s: exit code %d, errors %q, want %q", args, code, errs, want)
 		}
+		expectText(t, args, errs, want)
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 const guardedLimits = `limits:
@@ -31,31 +33,31 @@ func TestEditsOfWindowsAndOptions(t *testing.T) {
 		{"set login --rate 5/m", 0, "login: 5/m, burst 5, lockout: 30m (before"},
 		{"set login --unset lockout", 0, "login: window 5/15m (before"},
 		{"set login --key k --window 50/1h", 0, "login for k: window 50/1h (new)"},
-		{"set vendor --burst 0", 0, "vendor: 50/s, burst 0, which denies everything, max_wait: 5s"},
+		{"set vendor --burst 0", 0, "vendor: 50/s, burst 0, …, max_wait: 5s"},
 		{"set vendor --window 50/s --unset max-wait", 0, "vendor: window 50/1s (before: 50/s, burst 1, max_wait: 5s)"},
 		{"set sms --plan team --window 10/day", 0, "sms plan team: window 10/24h (new)"},
 		{"set sms --key own --unlimited --expires 2099-01-01", 0, "then window 9/7d"},
 
-		{"set vendor --quota 5/day", 1, "the limit has a quota: expected a rate such as 50/s, or no max_wait\n" +
-			"Fields that you omit keep their values: remove them with --unset max-wait"},
+		{"set vendor --quota 5/day", 1, "max_wait…--unset max-wait"},
 		{"set login --concurrent 5", 1, "--unset lockout"},
 		{"set login --unlimited", 1, "--unset lockout"},
 		{"set login --max-wait 5s", 1, "the limit has a window"},
 		{"set login --lockout 0", 1, "remove it with --unset lockout"},
 		{"set login --burst 5", 1, "change that with --window"},
-		{"set login --window 5/m --rate 5/m", 1, "--rate and --window are mutually exclusive"},
+		{"set login --window 5/m --rate 5/m", 1, "--rate … --window"},
 		{"set login --window 100/month", 1, "100/30d, or quota: 100/month"},
-		{"set login --key k --lockout 1h", 1, "--lockout applies to the whole limit: remove --key"},
+		{"set login --key k --lockout 1h", 1, "--lockout … --key"},
 		{"set sms --plan pro --window 30/h", 1, "has another length"},
-		{"set sms --window 3/h", 1, "change the limit and its plans together"},
-		{"set sms --rate 3/h --unset plans", 1, "has overrides with a window, and would have a rate"},
+		{"set sms --window 3/h", 1, "…--plans"},
+		{"set sms --rate 3/h --unset plans", 1, "overrides…window…rate"},
 	} {
 		addr, r := startRegistry(t, guardedLimits)
 		before := r.Set()
 		code, printed := limitsAt(t, addr, c.args)
-		if changes := c.code == 0 && strings.HasPrefix(c.args, "set"); code != c.code || !strings.Contains(printed, c.want) || (r.Set() != before) != changes {
+		if changes := c.code == 0 && strings.HasPrefix(c.args, "set"); code != c.code || (r.Set() != before) != changes {
 			t.Errorf("%s: exit code %d and\n%s\nexpected %d and\n%s", c.args, code, printed, c.code, c.want)
 		}
+		expectPart(t, c.args, printed, c.want)
 	}
 }
 
@@ -79,31 +81,36 @@ func TestExportOfWindowsAndOptions(t *testing.T) {
 
 func TestKeyResetEndsALockout(t *testing.T) {
 	useNode(t, "limits: [{name: login, window: 2/15m, lockout: 30m}]")
-	for _, c := range []struct{ line, want string }{
+	for _, c := range []struct{ line, want string }{ // the text of a group is in the golden file
 		{"check login k --cost 2", "^allowed"},
-		{"key show login k", `^k in login: 0 of 2 left, the newest hit expires in 1\dm`},
+		{"key show login k", `^k in login: 0 of 2 left, (\D+) in 1\dm`},
 		{"check login k", "^denied"},
 		{"key show login k", `^k in login: locked out, unlocks in [23]\dm[\d.]+s \(node a\)`},
 		{"key reset login k", `^k in login: 2 of 2 left \(node a\)`},
 		{"check login k", "^allowed"},
 	} {
 		var out strings.Builder
-		if run(t.Context(), strings.Fields(c.line), &out, &out); !regexp.MustCompile(c.want).MatchString(out.String()) {
+		run(t.Context(), strings.Fields(c.line), &out, &out)
+		match := regexp.MustCompile(c.want).FindStringSubmatch(out.String())
+		if match == nil {
 			t.Errorf("%s prints %q, expected %s", c.line, &out, c.want)
+		} else if len(match) > 1 {
+			golden.Text(t, c.line, match[1])
 		}
 	}
 }
 
 func TestDescriptionOfKeys(t *testing.T) {
 	for members, want := range map[string]string{
-		`"reset_after_ms":5000,"reserved_for_ms":3000`:         "0 of 2 left, full in 5s, reserved for the next 3s",
+		`"reset_after_ms":5000,"reserved_for_ms":3000`:         "0 of 2 left, full in 5s, … 3s",
 		`"reset_after_ms":60000,"locked_for_ms":1500,"used":1`: "locked out, unlocks in 1.5s, 1 of 2 used, full in 1m0s",
 		`"reset_after_ms":7200000,"locked_for_ms":7200000`:     "locked out, unlocks at 1970-01-01 02:00:00 UTC",
 	} {
 		var k keyState
 		err := json.Unmarshal([]byte(`{"allowed":true,"burst":2,`+members+"}"), &k)
-		if got := k.describe(false, time.Unix(0, 0).UTC()); err != nil || got != want {
-			t.Errorf("%s: %q, %v, expected %q", members, got, err, want)
+		if err != nil {
+			t.Fatal(err)
 		}
+		expectText(t, members, k.describe(false, time.Unix(0, 0).UTC()), want)
 	}
 }

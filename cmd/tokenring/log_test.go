@@ -120,7 +120,8 @@ func TestClusterPassesLogFlagsOn(t *testing.T) {
 	if !strings.HasPrefix(node, "serve --id node-1 ") || !strings.Contains(node, " --log-format json --log-level warn ") {
 		t.Errorf("the line of the node is %q", node)
 	}
-	_, rest, _ = strings.Cut(rest, lastWords+"\n\n")
+	_, rest, _ = strings.Cut(rest, lastWords)
+	_, rest, _ = strings.Cut(rest, "\n\n")
 	want := []logLine{{Level: "ERROR", Msg: "node exited", ID: "node-1"}, {Level: "ERROR", Msg: "exiting", Error: "all nodes have exited"}}
 	if got := jsonLines(t, rest); !slices.Equal(got, want) {
 		t.Errorf("logged %+v, want %+v", got, want)

@@ -6,6 +6,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 // refusingNode has a limit with max_wait, and responds to all requests but those that read limits with one error.
@@ -31,22 +33,22 @@ func TestAdviceDoesNotDependOnWording(t *testing.T) {
 		args, code   string
 		olderMessage string
 		details      string // that a current node sends beside the message
-		advice       string
+		advice       string // a term that only the advice has
 	}{
-		{"doctor", "not_found", `"there is nothing at \"/v1/doctor\""`, `"reason":"unknown_admin_path"`, "is too old for this"},
-		{"key ban api k", "not_found", `"there is nothing at \"/v1/keys/api/ban\""`, `"reason":"unknown_admin_path"`, "is too old for this command"},
-		{"members", "not_found", `"there is no \"/v1/members\""`, `"reason":"unknown_client_path"`, "is the wrong port of the node"},
-		{"doctor", "not_found", `"there is no \"/v1/doctor\""`, `"reason":"unknown_client_path"`, "is the wrong port of the node"},
+		{"doctor", "not_found", `"there is nothing at \"/v1/doctor\""`, `"reason":"unknown_admin_path"`, "too old"},
+		{"key ban api k", "not_found", `"there is nothing at \"/v1/keys/api/ban\""`, `"reason":"unknown_admin_path"`, "too old"},
+		{"members", "not_found", `"there is no \"/v1/members\""`, `"reason":"unknown_client_path"`, "wrong port"},
+		{"doctor", "not_found", `"there is no \"/v1/doctor\""`, `"reason":"unknown_client_path"`, "wrong port"},
 		{"limits set api --quota 5/day", "invalid_argument", `"quota: no; max_wait: the limit has a quota"`,
-			`"reason":"invalid_fields","fields":["quota","max_wait"]`, "remove them with --unset max-wait"},
+			`"reason":"invalid_fields","fields":["quota","max_wait"]`, "--unset max-wait"},
 		{"limits set api --lockout 1m", "invalid_argument", `"\"lockout\" is not a field: expected name"`,
-			`"reason":"invalid_fields","unknown_fields":["lockout"]`, "is too old for the field lockout"},
+			`"reason":"invalid_fields","unknown_fields":["lockout"]`, "field lockout"},
 		{"limits apply l.yaml", "invalid_argument", `"limits file:1: limits[0]: \"lockout\" is not a field: expected name"`,
-			`"reason":"invalid_fields","unknown_fields":["limits[0].lockout"]`, "is too old for the field lockout"},
+			`"reason":"invalid_fields","unknown_fields":["limits[0].lockout"]`, "field lockout"},
 		{"usage api k", "invalid_argument", `"unknown parameter \"key\": expected period"`,
-			`"reason":"invalid_fields","unknown_fields":["key"]`, "is too old for this"},
+			`"reason":"invalid_fields","unknown_fields":["key"]`, "too old"},
 		{"key unlock api --all", "invalid_argument", `"key: expected one in the query"`,
-			`"reason":"invalid_fields","fields":["key"]`, "is too old for --all"},
+			`"reason":"invalid_fields","fields":["key"]`, "too old"},
 	} {
 		for _, node := range []struct {
 			name, members string
@@ -57,9 +59,13 @@ func TestAdviceDoesNotDependOnWording(t *testing.T) {
 			{"reworded message without a reason", `"reworded"`, false},
 			{"same message with another reason", c.olderMessage + `,"reason":"of_a_later_release"`, false},
 		} {
-			code, _, errs := runAt(t, refusingNode(t, c.code, node.members), "--admin", strings.Fields(c.args)...)
+			addr := refusingNode(t, c.code, node.members)
+			code, _, errs := runAt(t, addr, "--admin", strings.Fields(c.args)...)
 			if code == 0 || strings.Contains(errs, c.advice) != node.advises {
 				t.Errorf("%s, %s: exit code %d and %q, want the advice %q: %t", c.args, node.name, code, errs, c.advice, node.advises)
+			}
+			if node.advises {
+				golden.Text(t, c.args+", "+c.advice+", "+node.name, errs, addr, "ADDR")
 			}
 		}
 	}

@@ -3,21 +3,25 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 func TestRenameRefusesArguments(t *testing.T) {
-	used := usedDataDir(t)
-	for want, args := range map[string][]string{
-		"expected --cluster, --id or both": {used},
-		`--id: "a b" is not a name`:        {used, "--id", "a b"},
-		`--cluster: "" is not a name`:      {used, "--cluster=", "--id=b"},
-		"is reserved":                      {used, "--id=inline"},
-		"stop it first":                    {used, "--id=b"},
-		"a node that has run":              {t.TempDir(), "--id=b"},
+	used, empty := usedDataDir(t), t.TempDir()
+	for name, args := range map[string][]string{
+		"no flag":         {used},
+		"invalid ID":      {used, "--id", "a b"},
+		"empty cluster":   {used, "--cluster=", "--id=b"},
+		"reserved ID":     {used, "--id=inline"},
+		"running node":    {used, "--id=b"},
+		"empty directory": {empty, "--id=b"},
 	} {
 		var out, errs strings.Builder
-		if code := run(t.Context(), append([]string{"rename"}, args...), &out, &errs); code != 1 || !strings.Contains(errs.String(), want) {
-			t.Errorf("%q: exit code %d and %q, want %q", args, code, &errs, want)
+		if code := run(t.Context(), append([]string{"rename"}, args...), &out, &errs); code != 1 {
+			t.Errorf("%s: exit code %d and %q", name, code, &errs)
 		}
+		golden.Text(t, name, errs.String(), used, "DIR", empty, "DIR", limits.NamesAllowed, "NAMES")
 	}
 }

@@ -97,16 +97,19 @@ func TestLimitsTableKeepsNamesInTheirRows(t *testing.T) {
 }
 
 func TestUnreachableBucketNamesTheCause(t *testing.T) {
-	for partitions, want := range map[string]string{"": "no response from Redis", "{}": "the owner of this key did not respond"} {
+	for partitions, want := range map[string]string{"": "…Redis", "{}": "…owner"} {
 		mux := http.NewServeMux()
 		mux.Handle("GET /v1/ring", &fakeNode{status: 200, body: fmt.Sprintf(`{"node":"a","partitions":[%s]}`, partitions)})
 		mux.Handle("GET /v1/keys/", &fakeNode{status: 200, body: `{"allowed":true,"degraded":true}`})
 		mux.Handle("DELETE /v1/keys/", &fakeNode{status: 503, body: `{"error":{"code":"unavailable","message":"try again"}}`})
 		s := httptest.NewServer(mux)
 		for _, command := range []string{"show", "reset"} {
-			if code, _, errs := runAt(t, s.Listener.Addr().String(), "--admin", "key", command, "api", "k"); code != 1 || !strings.Contains(errs, want) {
-				t.Errorf("key %s: exit code %d, errors %q, want %q", command, code, errs, want)
+			addr := s.Listener.Addr().String()
+			code, _, errs := runAt(t, addr, "--admin", "key", command, "api", "k")
+			if code != 1 {
+				t.Errorf("key %s: exit code %d, errors %q", command, code, errs)
 			}
+			expectPart(t, command+" ["+partitions+"]", errs, want, addr, "ADDR")
 		}
 		s.Close()
 	}
@@ -116,14 +119,12 @@ func TestTopKeepsShadowDenialsApart(t *testing.T) {
 	keys := func(key string, n int64) []node.DeniedKey {
 		return []node.DeniedKey{{Limit: "api", Key: key, Denied: n}}
 	}
-	const shadow = "Allowed by shadow mode, and would otherwise be denied:\nKEY     SHADOW DENIED\n\"a\\nb\"             49\n"
+	const shadow = "…:\nKEY     SHADOW DENIED\n\"a\\nb\"             49\n"
 	for want, top := range map[string]admin.Top{
 		shadow:                                  {ShadowKeys: keys("a\nb", 49)},
 		"KEY  DENIED\nx         2\n\n" + shadow: {Keys: keys("x", 2), ShadowKeys: keys("a\nb", 49)},
-		"api has denied nothing in the last five minutes.\nThis node's version is too old to report shadow denials.\n": {Limit: "api"},
+		"api …\n…shadow…\n":                     {Limit: "api"},
 	} {
-		if got := describeTop(&top); got != want {
-			t.Errorf("got\n%s\nwant\n%s", got, want)
-		}
+		expectText(t, fmt.Sprintf("%d denied, %d in shadow mode", len(top.Keys), len(top.ShadowKeys)), describeTop(&top), want)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/csv"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -140,12 +141,13 @@ func TestIncompleteUsage(t *testing.T) {
 	addr := serveUsage(t, map[string]admin.UsagePage{
 		"": usagePage("1", down, "first"), "1": usagePage("2", down), "2": usagePage("3", []usage.Gap{{Reason: usage.EarlierPage}}, "last"),
 	})
-	const said = "tokenring: the usage report is incomplete:\n  node b is unreachable (partitions: 4)\n  the export stopped early: "
 	for _, format := range []string{"text", "csv", "json"} {
 		code, out, errs := runAt(t, addr, "--admin", "usage", "api", "-o", format)
-		if code != exitIncomplete || !strings.Contains(out, "first") || !strings.Contains(out, "last") || !strings.HasPrefix(errs, said) {
+		if code != exitIncomplete || !strings.Contains(out, "first") || !strings.Contains(out, "last") {
 			t.Errorf("%s: exit code %d\n%s\n%s", format, code, out, errs)
 		}
+		said, _, _ := strings.Cut(errs, addr) // the rest is from the network
+		expectPart(t, "", said, "\n  node b is unreachable (partitions: 4)\n  …")
 		var all admin.UsagePage
 		if format == "json" && (json.Unmarshal([]byte(out), &all) != nil || all.Complete || len(all.Incomplete) != 2) {
 			t.Errorf("the JSON is\n%s", out)
@@ -159,13 +161,15 @@ func TestUsageErrors(t *testing.T) {
 		said string
 	}{
 		{fakeNode{status: 400, body: `{"error":{"code":"invalid_argument","message":"period: why"}}`}, "tokenring: period: why"},
-		{fakeNode{status: 404, body: `{"error":{"code":"not_found","message":"there is nothing at"}}`}, "has no usage reports"},
-		{fakeNode{status: 200, body: `{"complete":true}`}, "does not look like the admin port"},
+		{fakeNode{status: 404, body: `{"error":{"code":"not_found","message":"there is nothing at"}}`}, "…usage reports"},
+		{fakeNode{status: 200, body: `{"complete":true}`}, "…admin port"},
 	} {
-		code, out, errs := runAt(t, c.node.start(t), "--admin", "usage", "api", "--period", "previous", "-o", "json")
-		if code != 1 || out != "" || !strings.Contains(errs, c.said) || c.node.got != "GET /v1/usage/api?cursor=&period=previous " {
+		addr := c.node.start(t)
+		code, out, errs := runAt(t, addr, "--admin", "usage", "api", "--period", "previous", "-o", "json")
+		if code != 1 || out != "" || c.node.got != "GET /v1/usage/api?cursor=&period=previous " {
 			t.Errorf("%s: exit code %d, %q, %q", c.node.got, code, out, errs)
 		}
+		expectPart(t, fmt.Sprint(c.node.status), errs, c.said, addr, "ADDR")
 	}
 }
 

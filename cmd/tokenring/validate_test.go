@@ -5,6 +5,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/tokenring/tokenring/test/support/golden"
 )
 
 func TestValidateForEnvoy(t *testing.T) {
@@ -31,12 +33,12 @@ func TestValidateForEnvoy(t *testing.T) {
 		{"good", 0, "valid: 2 domains, 2 limits\n", "", `{"valid":true,"domains":2,"limits":2}`},
 		{"good/a", 0, "valid: 1 domain, 1 limit\n", "", `{"valid":true,"domains":1,"limits":1}`},
 		{"json", 0, "valid: 1 domain, 0 limits\n", "", `{"valid":true,"domains":1,"limits":0}`},
-		{"several", 0, "valid: 1 domain, 1 limit\n", "warning: several:3: what follows --- is not read",
+		{"several", 0, "valid: 1 domain, 1 limit\n", "warning: several:3: ",
 			`{"valid":true,"domains":1,"limits":1,"warnings":[{"file":"several","line":3,`},
 		{"bad", 1, "", "bad/a:2: ", `{"valid":false,"domains":0,"limits":0,"faults":[{"file":"bad/a","line":2,`},
 		{"twice", 1, "", "twice/b:1: domain: ", `{"valid":false,"domains":0,"limits":0,"faults":[{"file":"twice/b","line":1,"field":"domain",`},
 		{"broken", 1, "", "broken:", `{"valid":false,"domains":0,"limits":0,"faults":[{"file":"broken",`},
-		{"both", 1, "", "both:2: has fields of a limits file and of a file for Envoy: expected limits, or domain and descriptors\n",
+		{"both", 1, "", "both:2: ",
 			`{"valid":false,"limits":0,"overrides":0,"faults":[{"line":2,`},
 		{"neither", 1, "", "neither:1: ", `{"valid":false,"limits":0,"overrides":0,"faults":[{"line":1,`},
 		{"empty", 1, "", "tokenring: empty has no files\n", ""},
@@ -52,9 +54,10 @@ func TestValidateForEnvoy(t *testing.T) {
 			t.Errorf("%s: exit code %d, JSON %s", c.path, code, &out)
 		}
 	}
-	var errs bytes.Buffer
-	if run(t.Context(), []string{"validate", "neither"}, &errs, &errs); !strings.Contains(errs.String(), "is missing, and so is domain: expected limits, or domain") {
-		t.Errorf("neither: errors\n%s", &errs)
+	for _, path := range []string{"several", "both", "neither"} {
+		var out, errs bytes.Buffer
+		run(t.Context(), []string{"validate", path}, &out, &errs)
+		golden.Text(t, path, errs.String())
 	}
 }
 

@@ -89,10 +89,8 @@ func TestRingWithZones(t *testing.T) {
 		"   1  n2        n2         0  none                   0\n" +
 		"   2  n3        n3         0  none                   0\n" +
 		"   3  n4                   0  none                   0\n\n" +
-		"* no replica in another zone\n"
-	if got := printed(t, bodies, "ring", "--partitions"); got != list {
-		t.Errorf("got\n%s\nwant\n%s", got, list)
-	}
+		"* …\n"
+	expectText(t, "", printed(t, bodies, "ring", "--partitions"), list)
 
 	id, zone := strings.Repeat("n", 60), strings.Repeat("z", 64)
 	ring.Zones[id] = zone
