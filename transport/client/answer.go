@@ -1,6 +1,7 @@
 package client
 
 import (
+	"math"
 	"time"
 
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
@@ -34,11 +35,18 @@ type Answer struct {
 	canPause     bool
 	shadow       bool
 	hasLockout   bool
-	undelivered  bool   // no node has received the check, so nothing was counted
-	settled      uint32 // one bit per limit of the check, set once Client.Settle has settled that limit
+	undelivered  hiddenFlag // no node has received the check, so nothing was counted
+	settled      uint32     // one bit per limit of the check, set once Client.Settle has settled that limit
 	kind         tokenringv1.Kind
 	results      *[]Answer // a pointer keeps Answer comparable
 }
+
+// A hiddenFlag is a boolean that == ignores, since programs compare the answers of a failure policy with literals. It is
+// stored as the sign of a zero, and -0 equals 0.
+type hiddenFlag float64
+
+func (f *hiddenFlag) set()        { *f = hiddenFlag(math.Copysign(0, -1)) }
+func (f *hiddenFlag) isSet() bool { return math.Signbit(float64(*f)) }
 
 // Results returns one answer for each of Check.Limits, in their order. There, Allowed is the verdict of that limit
 // alone, and the numbers are those after the check: if one limit denied it, nothing was taken from the others.

@@ -385,8 +385,11 @@ func (c *Client) fallBack(checks []Check, answers []Answer, o outcome) error {
 			return fmt.Errorf("ask tokenring: %w", c.troubles())
 		}
 		answers[at] = c.onFailure.answer(check)
-		answers[at].undelivered = !slices.Contains(o.lost, at)
-		if check.settles() && answers[at].undelivered {
+		if slices.Contains(o.lost, at) {
+			continue
+		}
+		answers[at].undelivered.set()
+		if check.settles() {
 			c.postpone(c.deferSettlement(*check))
 		}
 	}

@@ -33,7 +33,7 @@ func (c *Client) Settle(ctx context.Context, check Check, a *Answer, limit strin
 	}
 	a.settled |= 1 << at
 	part, due := parts[at], used-check.costAt(at)
-	if a.undelivered {
+	if a.undelivered.isSet() {
 		due = used
 	}
 	if due == 0 || due < 0 && !part.tookTokens() {
