@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/adminapi"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/transport/client"
 	"github.com/tokenring/tokenring/transport/identity"
@@ -43,7 +44,7 @@ const (
 )
 
 func newBench() *cobra.Command {
-	b := bench{addrs: addresses{"127.0.0.1:8080"}, protocol: protocolHTTP, spread: string(loadgen.Uniform)}
+	b := bench{addrs: addresses{adminapi.HTTP.Default}, protocol: protocolHTTP, spread: string(loadgen.Uniform)}
 	c := &cobra.Command{
 		Use:   "bench",
 		Short: "Measure the throughput and latency of running nodes",
@@ -72,11 +73,11 @@ high enough.`,
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if !c.Flags().Changed("addr") {
-				variable, usual := httpVariable, httpAddress().addr
+				port := adminapi.HTTP
 				if b.protocol != protocolHTTP {
-					variable, usual = grpcVariable, "127.0.0.1:8081"
+					port = adminapi.GRPC
 				}
-				addr, err := addressIn(variable, usual)
+				addr, err := port.ImpliedAddr()
 				if err != nil {
 					return err
 				}
@@ -106,7 +107,7 @@ high enough.`,
 	f.DurationVar(&b.warmup, "warmup", time.Second, "warm-up time before the measurement")
 	f.DurationVar(&b.duration, "duration", 10*time.Second, "length of the measurement")
 	addOutput(c, &b.format)
-	documentVariables(c, httpVariable, grpcVariable)
+	documentVariables(c, adminapi.HTTP.Variable, adminapi.GRPC.Variable)
 	return c
 }
 
@@ -167,9 +168,9 @@ func (b *bench) run(ctx context.Context, stdout io.Writer) error {
 // tryOnce sends one check before the measurement. If it fails, the error explains the cause, as that of the
 // command check does. Its key is none of the measured ones, which would lack a token that no result counts.
 func (b *bench) tryOnce(ctx context.Context, open func(int) (loadgen.Asker, error)) error {
-	a, key := b.first(), b.prefix+"probe"
+	a, key := adminapi.HTTP.At(b.addrs[0]), b.prefix+"probe"
 	if b.protocol == protocolHTTP {
-		_, _, err := a.check(ctx, checkRequest{Limit: b.limit, Key: key, Cost: 1})
+		_, _, err := a.Check(ctx, adminapi.CheckRequest{Limit: b.limit, Key: key, Cost: 1})
 		return err
 	}
 	asker, err := open(0)
@@ -180,9 +181,9 @@ func (b *bench) tryOnce(ctx context.Context, open func(int) (loadgen.Asker, erro
 	case err == nil:
 		return nil
 	case strings.Contains(err.Error(), identity.ErrToken.Error()):
-		return errors.New(unauthenticated())
+		return errors.New(adminapi.Unauthenticated())
 	case strings.Contains(err.Error(), "connection error"): // all errors of grpc-go about connections have this text
-		return a.noAnswer(err)
+		return a.ConnectionError(err)
 	}
 	return err
 }
@@ -190,11 +191,11 @@ func (b *bench) tryOnce(ctx context.Context, open func(int) (loadgen.Asker, erro
 // open returns a function that creates the asker of a caller, and one that closes the connections of all
 // askers.
 func (b *bench) open(ctx context.Context) (func(int) (loadgen.Asker, error), func(), error) {
-	_, settings, err := b.first().security()
+	settings, err := adminapi.HTTP.At(b.addrs[0]).TLS()
 	if err != nil {
 		return nil, nil, err
 	}
-	token, secured := token(), grpc.WithTransportCredentials(insecure.NewCredentials())
+	token, secured := adminapi.Token(), grpc.WithTransportCredentials(insecure.NewCredentials())
 	if settings != nil {
 		secured = grpc.WithTransportCredentials(credentials.NewTLS(settings))
 	}
@@ -218,13 +219,6 @@ func (b *bench) open(ctx context.Context) (func(int) (loadgen.Asker, error), fun
 		return loadgen.Client(c, b.limit), func() { _ = c.Close(context.WithoutCancel(ctx)) }, nil
 	}
 	return loadgen.Secured(b.addrs, b.limit, settings, token), func() {}, nil
-}
-
-// first returns the address of the first node.
-func (b *bench) first() *address {
-	a := httpAddress()
-	a.addr = b.addrs[0]
-	return &a
 }
 
 func closeAll(conns []*grpc.ClientConn) {
@@ -267,7 +261,7 @@ func (a *addresses) Set(s string) error {
 	var all []string
 	for addr := range strings.SplitSeq(s, ",") {
 		var one string
-		if err := setNodeAddress(&one, strings.TrimSpace(addr)); err != nil {
+		if err := adminapi.SetAddress(&one, strings.TrimSpace(addr)); err != nil {
 			return err
 		}
 		all = append(all, one)

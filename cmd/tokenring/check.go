@@ -2,20 +2,16 @@ package main
 
 import (
 	"cmp"
-	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/adminapi"
 	"github.com/tokenring/tokenring/input"
-	"github.com/tokenring/tokenring/node/limits"
 )
 
 const (
@@ -23,45 +19,13 @@ const (
 	codeFailed = 2 // not 1, so that scripts can tell an error from a denied check
 )
 
-// A checkRequest is the body of POST /v1/check.
-type checkRequest struct {
-	Limit string `json:"limit,omitempty"`
-	Key   string `json:"key"`
-	Cost  int64  `json:"cost"`
-
-	Limits []string `json:"limits,omitempty"` // in place of Limit
-	Charge bool     `json:"charge,omitempty"`
-	Period string   `json:"period,omitempty"`
-	Costs  costList `json:"costs,omitempty"` // in place of Cost
-	customer
-
-	MaxWait int64  `json:"max_wait_ms,omitempty"`
-	Pause   int64  `json:"pause_ms,omitempty"`
-	DryRun  bool   `json:"dry_run,omitempty"`
-	Window  string `json:"window,omitempty"` // in place of Limit
-}
-
-// encode returns the request as JSON.
-func (r checkRequest) encode() ([]byte, error) {
-	if names := splitLimits(cmp.Or(r.Limit, limits.DefaultName)); len(names) > 1 || r.Costs != nil {
-		r.Limit, r.Limits = "", names
-	}
-	if r.Costs == nil {
-		return json.Marshal(r)
-	}
-	return json.Marshal(struct {
-		checkRequest
-		Cost *int64 `json:"cost,omitempty"` // hides the other
-	}{checkRequest: r})
-}
-
 // refunds reports whether a cost is negative.
-func (r *checkRequest) refunds() bool {
+func refunds(r *adminapi.CheckRequest) bool {
 	return r.Cost < 0 || slices.ContainsFunc(r.Costs, func(cost int64) bool { return cost < 0 })
 }
 
 // peeks reports whether all costs are 0.
-func (r *checkRequest) peeks() bool {
+func peeks(r *adminapi.CheckRequest) bool {
 	return r.Cost == 0 || r.Costs != nil && !slices.ContainsFunc(r.Costs, func(cost int64) bool { return cost != 0 })
 }
 
@@ -86,35 +50,10 @@ func (l *costList) Set(text string) error {
 	return nil
 }
 
-// A checkAnswer is the answer to a check.
-type checkAnswer struct {
-	Allowed    *bool  `json:"allowed"` // nil if the JSON is no answer to a check
-	Limit      string `json:"limit"`
-	Burst      int64  `json:"burst"`
-	Remaining  int64  `json:"remaining"`
-	Used       *int64 `json:"used"` // nil if no quota has counted
-	RetryAfter int64  `json:"retry_after_ms"`
-	ResetAfter int64  `json:"reset_after_ms"`
-	Degraded   bool   `json:"degraded"`
-	Shadowed   bool   `json:"shadow_denied"`
-	Node       string `json:"node"`
-	Lease      string `json:"lease"`
-	Key        string `json:"key"`
-	Override   string `json:"override"` // key of the override that the check fell under; only the admin port sends it
-	Plan       string `json:"plan"`
-	Wait       int64  `json:"wait_ms"`
-	Locked     bool   `json:"locked"`
-	PausedFor  int64  `json:"paused_for_ms"`
-	Banned     bool   `json:"banned"`
-
-	Results []checkAnswer `json:"results"` // one for each of several limits
-}
-
 func newCheck() *cobra.Command {
 	var (
-		addr    = httpAddress()
 		limit   limitFlag
-		request checkRequest
+		request adminapi.CheckRequest
 		wait    waitFlag
 		pause   string
 		format  string
@@ -170,13 +109,13 @@ consumes no tokens and does not sleep.`,
 			if c.Flags().Changed("cost") && request.Costs != nil {
 				return &exitError{codeFailed, errors.New("--cost and --costs exclude each other: expected one cost for all limits or a cost for each")}
 			}
-			if err := cmp.Or(request.setPause(c, pause), wait.validate(&request), request.validateMode(c)); err != nil {
+			if err := cmp.Or(setPause(c, &request, pause), wait.validate(&request), validateMode(c, &request)); err != nil {
 				return &exitError{codeFailed, err}
 			}
 			return nil
 		},
 		RunE: func(c *cobra.Command, args []string) error {
-			allowed, err := check(c, &addr, request, wait, format)
+			allowed, err := check(c, request, wait, format)
 			switch {
 			case err != nil:
 				return &exitError{codeFailed, explainOrder(err, args)}
@@ -186,11 +125,11 @@ consumes no tokens and does not sleep.`,
 			return nil
 		},
 	}
-	addr.addFlag(c)
+	addAddressFlag(c, adminapi.HTTP)
 	limit.addTo(c, "`name` of the limit; use commas for several (default \"default\")")
 	addNumber(c.Flags(), &request.Cost, "cost", 1, "`tokens` to consume; 0 only shows what is left, and a negative cost refunds tokens")
-	c.Flags().Var(&request.Costs, "costs", "`tokens` for each of the limits, separated by commas, in place of --cost")
-	request.customer.addFlags(c)
+	c.Flags().Var((*costList)(&request.Costs), "costs", "`tokens` for each of the limits, separated by commas, in place of --cost")
+	addCustomerFlags(c, &request.Customer)
 	c.Flags().BoolVar(&request.Charge, "charge", false, "record tokens that were already spent, even beyond the limit, and exit with 0; a negative cost then counts even while others wait")
 	c.Flags().StringVar(&request.Period, "period", "", "with a negative cost, refund only in the quota period with this `id`, as shown by -o json")
 	wait.addTo(c)
@@ -203,7 +142,7 @@ consumes no tokens and does not sleep.`,
 }
 
 // setPause turns the request into a pause if --pause is given. text is the value of that flag.
-func (r *checkRequest) setPause(c *cobra.Command, text string) error {
+func setPause(c *cobra.Command, r *adminapi.CheckRequest, text string) error {
 	if !c.Flags().Changed("pause") {
 		return nil
 	}
@@ -221,9 +160,9 @@ func (r *checkRequest) setPause(c *cobra.Command, text string) error {
 }
 
 // validateMode returns an error if --dry-run or --window contradicts the rest of the command line.
-func (r *checkRequest) validateMode(c *cobra.Command) error {
+func validateMode(c *cobra.Command, r *adminapi.CheckRequest) error {
 	switch {
-	case r.DryRun && (r.Charge || r.refunds()):
+	case r.DryRun && (r.Charge || refunds(r)):
 		return errors.New("--dry-run cannot be combined with --charge or a negative cost, since those are never denied")
 	case c.Flags().Changed("window") && r.Window == "":
 		return errors.New("--window is empty: expected hits per duration such as 5/15m")
@@ -234,63 +173,38 @@ func (r *checkRequest) validateMode(c *cobra.Command) error {
 }
 
 // check makes a check, prints the answer and reports whether the check was allowed, or the pause taken.
-func check(c *cobra.Command, addr *address, request checkRequest, wait waitFlag, format string) (bool, error) {
-	if err := addr.resolve(c); err != nil {
-		return false, err
-	}
-	a, answer, err := wait.check(c.Context(), addr, request)
+func check(c *cobra.Command, request adminapi.CheckRequest, wait waitFlag, format string) (bool, error) {
+	api, err := clientFor(c, adminapi.HTTP)
 	if err != nil {
 		return false, err
 	}
-	if addr.hint == "key-names-limit" && request.Window == "" {
+	a, resp, err := wait.check(c.Context(), api, request)
+	if err != nil {
+		return false, err
+	}
+	if resp.KeyNamesLimit() && request.Window == "" {
 		warn(c, "%[1]s is the name of a limit, but was checked as a key of the limit default: expected %[2]s %[1]s KEY, or --limit default",
 			printable(request.Key), c.CommandPath())
 	}
 	if request.Pause > 0 { // "allowed" says nothing about a pause
-		a = a.longestPaused()
+		a = longestPaused(a)
 		a.Allowed = new(a.PausedFor > 0 || a.Degraded)
 	}
 	// Scripts read the output of checks without the newer flags, and a further line with "allowed" would mislead them.
-	asked := request.Costs != nil || request.given()
-	text := a.line(&request, asked)
+	asked := request.Costs != nil || request.Given()
+	text := checkLine(a, &request, asked)
 	if a.Lease != "" && !request.Charge {
 		text += "\nlease: " + a.Lease
 	}
 	if len(a.Results) > 1 && (asked || writesToTerminal(c.OutOrStdout())) {
-		text += a.itemized(&request)
+		text += itemized(a, &request)
 	}
-	request.notePlan(c, &a)
-	return *a.Allowed, show(c, format, answer, text+"\n")
-}
-
-// check sends one check. It returns the answer, and also its JSON.
-func (a *address) check(ctx context.Context, request checkRequest) (decoded checkAnswer, answer []byte, err error) {
-	if !utf8.ValidString(request.Key) || !utf8.ValidString(request.Limit) {
-		// JSON cannot carry other texts, so the tokens of another key would be taken.
-		return decoded, nil, errors.New("limit and key must be valid UTF-8")
-	}
-	body, err := request.encode()
-	if err != nil {
-		return decoded, nil, fmt.Errorf("encode check: %w", err)
-	}
-	status, answer, err := a.ask(ctx, http.MethodPost, "/v1/check", body)
-	if err != nil {
-		return decoded, nil, err
-	}
-	answered := status == http.StatusOK || status == http.StatusTooManyRequests
-	if !answered || json.Unmarshal(answer, &decoded) != nil || !decoded.valid() {
-		return decoded, nil, a.refusal(status, answer)
-	}
-	return decoded, answer, nil
-}
-
-// valid reports whether the JSON was an answer to a check.
-func (a checkAnswer) valid() bool {
-	return a.Allowed != nil && !slices.ContainsFunc(a.Results, func(r checkAnswer) bool { return !r.valid() })
+	notePlan(c, request.Plan, &a)
+	return *a.Allowed, show(c, format, resp.JSON, text+"\n")
 }
 
 // longestPaused returns the answer with the limit and the node of its longest pause, if it has several limits.
-func (a checkAnswer) longestPaused() checkAnswer {
+func longestPaused(a adminapi.CheckResult) adminapi.CheckResult {
 	for _, r := range a.Results {
 		if r.PausedFor > 0 && r.PausedFor >= a.PausedFor {
 			a.Limit, a.Plan, a.Node, a.PausedFor = r.Limit, r.Plan, r.Node, r.PausedFor
@@ -299,25 +213,25 @@ func (a checkAnswer) longestPaused() checkAnswer {
 	return a
 }
 
-// line returns the answer as one line for people.
-func (a checkAnswer) line(request *checkRequest, withUsed bool) string {
-	return fmt.Sprintf("%s (limit %s%s, node %s)", a.outcome(request, withUsed), a.Limit, a.planNote(), a.Node)
+// checkLine returns the answer as one line for people.
+func checkLine(a adminapi.CheckResult, request *adminapi.CheckRequest, withUsed bool) string {
+	return fmt.Sprintf("%s (limit %s%s, node %s)", outcome(a, request, withUsed), a.Limit, planNote(a), a.Node)
 }
 
 // itemized returns a further line for each of several limits.
-func (a checkAnswer) itemized(request *checkRequest) (lines string) {
+func itemized(a adminapi.CheckResult, request *adminapi.CheckRequest) (lines string) {
 	for _, r := range a.Results {
-		outcome := r.outcome(request, true)
+		outcome := outcome(r, request, true)
 		if request.Pause == 0 && !request.Charge && !request.DryRun && !*a.Allowed && *r.Allowed {
-			outcome = "not charged, " + r.figures(true) // another limit has denied the check
+			outcome = "not charged, " + figures(r, true) // another limit has denied the check
 		}
-		lines += fmt.Sprintf("\n  %s%s: %s", r.Limit, r.planNote(), outcome)
+		lines += fmt.Sprintf("\n  %s%s: %s", r.Limit, planNote(r), outcome)
 	}
 	return lines
 }
 
 // planNote names the plan that applied, if there is one. It follows the name of the limit.
-func (a checkAnswer) planNote() string {
+func planNote(a adminapi.CheckResult) string {
 	if a.Plan == "" {
 		return ""
 	}
@@ -325,7 +239,7 @@ func (a checkAnswer) planNote() string {
 }
 
 // outcome returns the verdict and the numbers.
-func (a checkAnswer) outcome(request *checkRequest, withUsed bool) string {
+func outcome(a adminapi.CheckResult, request *adminapi.CheckRequest, withUsed bool) string {
 	verdict, charged := "denied", request.Charge
 	switch {
 	case request.Pause > 0 && a.PausedFor > 0:
@@ -363,12 +277,12 @@ func (a checkAnswer) outcome(request *checkRequest, withUsed bool) string {
 	case a.Wait > 0 && !a.Degraded:
 		return verdict // the numbers are from before the sleep
 	}
-	return verdict + ", " + a.figures(withUsed)
+	return verdict + ", " + figures(a, withUsed)
 }
 
 // figures says how many tokens are left, and when there will be more. It adds the usage of a quota if withUsed is set,
 // if a plan applied, or if the usage does not follow from what is left.
-func (a checkAnswer) figures(withUsed bool) string {
+func figures(a adminapi.CheckResult, withUsed bool) string {
 	var line string
 	switch {
 	case a.Banned && a.Burst == 0 && a.ResetAfter > 0:

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/adminapi"
 	"github.com/tokenring/tokenring/input"
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
 	"github.com/tokenring/tokenring/transport/client"
@@ -52,13 +53,13 @@ func (w *waitFlag) Set(text string) (err error) {
 }
 
 // validate returns an error if the flag contradicts the rest of the command line.
-func (w *waitFlag) validate(r *checkRequest) error {
+func (w *waitFlag) validate(r *adminapi.CheckRequest) error {
 	switch {
 	case !w.given:
 		return nil
 	case r.Window != "":
 		return errors.New("--wait and --window exclude each other, since only a rate limit can wait for tokens: expected the name of one")
-	case r.Charge || r.refunds() || r.peeks():
+	case r.Charge || refunds(r) || peeks(r):
 		return errors.New("--wait cannot be combined with --charge, a cost of 0 or a refund: expected a positive --cost or --costs")
 	}
 	return nil
@@ -79,37 +80,37 @@ func (w *waitFlag) misplaced(c *cobra.Command, args []string) error {
 	return fmt.Errorf("unexpected argument %[1]q: expected --wait=%[1]s, or -- before a limit or key with this name", args[at])
 }
 
-// check is address.check, and waits if the flag says so. The Wait of an allowed answer is then the whole time waited.
-func (w *waitFlag) check(ctx context.Context, addr *address, request checkRequest) (checkAnswer, []byte, error) {
+// check is Client.Check, and waits if the flag says so. The Wait of an allowed answer is then the whole time waited.
+func (w *waitFlag) check(ctx context.Context, api *adminapi.Client, request adminapi.CheckRequest) (adminapi.CheckResult, adminapi.Response, error) {
 	if w.given && request.DryRun {
 		request.MaxWait = cmp.Or(w.longest, bucket.LongestWait).Milliseconds()
 	}
 	if !w.given || request.DryRun {
-		return addr.check(ctx, request)
+		return api.Check(ctx, request)
 	}
-	port, begin := &httpDecider{addr: addr, request: request}, time.Now()
+	port, begin := &httpDecider{api: api, request: request}, time.Now()
 	a, err := client.NewLocal(port, client.Config{}).WaitCheck(ctx, client.Check{Cost: request.Cost, MaxWait: w.longest})
 	switch {
 	case port.err != nil:
-		return checkAnswer{}, nil, port.err
+		return adminapi.CheckResult{}, port.resp, port.err
 	case ctx.Err() != nil:
-		return checkAnswer{}, nil, errors.New("interrupted while waiting for tokens")
+		return adminapi.CheckResult{}, port.resp, errors.New("interrupted while waiting for tokens")
 	case err == nil && (a.Wait > 0 || port.checks > 1):
 		port.last.Wait = time.Since(begin).Milliseconds()
 	case err != nil && (port.checks == 0 || *port.last.Allowed): // otherwise the last denial says why the wait has ended
-		return checkAnswer{}, nil, err
+		return adminapi.CheckResult{}, port.resp, err
 	}
-	return port.last, port.json, nil
+	return port.last, port.resp, nil
 }
 
 // An httpDecider sends the checks of a waiting Go client to the HTTP port of a node, so that the command waits by the
 // same rules. It keeps the last answer or error.
 type httpDecider struct {
-	addr    *address
-	request checkRequest
+	api     *adminapi.Client
+	request adminapi.CheckRequest
 	checks  int
-	last    checkAnswer
-	json    []byte
+	last    adminapi.CheckResult
+	resp    adminapi.Response
 	err     error
 }
 
@@ -118,7 +119,8 @@ func (d *httpDecider) Decide(ctx context.Context, checks []*tokenringv1.CheckReq
 		d.checks++
 		d.request.MaxWait = check.GetMaxWaitMs()
 		r := &tokenringv1.CheckResponse{Error: &tokenringv1.Error{}}
-		if d.last, d.json, d.err = d.addr.check(ctx, d.request); d.err == nil {
+		d.last, d.resp, d.err = d.api.Check(ctx, d.request)
+		if d.err == nil {
 			a := &d.last
 			r = &tokenringv1.CheckResponse{
 				Allowed: *a.Allowed, Limit: a.Limit, Node: a.Node, Burst: a.Burst, RetryAfterMs: a.RetryAfter, WaitMs: a.Wait, Degraded: a.Degraded,

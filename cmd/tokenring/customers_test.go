@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/adminapi"
 	"github.com/tokenring/tokenring/node/datadir"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/test/support/alloc"
@@ -263,7 +264,7 @@ func (r *customerRun) step() {
 // compare returns an error if key show differs from the model. It names a plan that does not exist, since the model has no memory of
 // an earlier one.
 func (r *customerRun) compare(m *customerModel) error {
-	var k keyState
+	var k adminapi.KeyState
 	out, _ := r.command("key show api %s --plan none -o json", m.key)
 	if err := json.Unmarshal([]byte(out), &k); err != nil || k.Burst != m.quota() || *k.Used != m.used || k.Locked != m.locked || k.Banned != m.banned {
 		return fmt.Errorf("key show has %s, expected a quota of %d by %+v", out, m.quota(), m)

@@ -2,23 +2,12 @@ package main
 
 import (
 	"fmt"
-	"net/http"
-	"net/url"
 	"strings"
 
 	"github.com/spf13/cobra"
 
-	"github.com/tokenring/tokenring/transport/admin"
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/adminapi"
 )
-
-// A diagnosis is the response to GET /v1/doctor. The node has all the rules, so the command only prints it.
-type diagnosis struct {
-	OK     bool
-	Checks []struct {
-		Name, Status, Summary string
-		Findings              []admin.Advice
-	}
-}
 
 func newDoctor() *cobra.Command {
 	var ignored []string
@@ -37,29 +26,25 @@ as after a start, the command waits up to 10 s for it.`,
 }
 
 func diagnose(c *cobra.Command, p *adminPort, ignored []string) error {
-	path := "/v1/doctor"
-	if len(ignored) > 0 {
-		path += "?ignore=" + url.QueryEscape(strings.Join(ignored, ","))
-	}
-	var answer []byte
-	d, err := awaitReplication(c.Context(), func() (d diagnosis, err error) {
-		answer, err = p.read(c.Context(), http.MethodGet, path, nil, &d, func() bool { return len(d.Checks) > 0 })
+	var resp adminapi.Response
+	d, err := awaitReplication(c.Context(), func() (d adminapi.Diagnosis, err error) {
+		d, resp, err = p.Doctor(c.Context(), ignored)
 		return d, err
 	})
-	if lacksRoute(err) {
-		return fmt.Errorf("%w. Until then, see %s and the admin page", p.tooOld(), p.command("members"))
+	if adminapi.LacksRoute(err) {
+		return fmt.Errorf("%w. Until then, see %s and the admin page", err, p.Command("members"))
 	}
 	if err != nil {
 		return err
 	}
-	if err := show(c, p.format, answer, d.String()); err != nil || d.OK {
+	if err := show(c, p.format, resp.JSON, describeDiagnosis(d)); err != nil || d.OK {
 		return err
 	}
 	return &exitError{code: 2}
 }
 
-// String lists the checks without findings first, since a terminal shows the end.
-func (d diagnosis) String() string {
+// describeDiagnosis lists the checks without findings first, since a terminal shows the end.
+func describeDiagnosis(d adminapi.Diagnosis) string {
 	var plain, found strings.Builder
 	var failed []string
 	for _, check := range d.Checks {

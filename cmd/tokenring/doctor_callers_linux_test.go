@@ -49,9 +49,13 @@ func rawRequest(line, body string, headers ...string) string {
 
 func adminText(t *testing.T, path string) string {
 	t.Helper()
-	port := adminAddress()
-	port.addr = "127.0.0.1:8082"
-	_, body, err := port.ask(t.Context(), http.MethodGet, path, nil)
+	oneShot := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 10 * time.Second}
+	resp, err := oneShot.Get("http://127.0.0.1:8082" + path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
 	if err != nil {
 		t.Fatal(err)
 	}

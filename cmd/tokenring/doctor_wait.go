@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"time"
+
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/adminapi"
 )
 
 // A node is ready a moment before its buckets have replicas, so doctor waits for that instead of failing right after a start.
@@ -12,11 +14,11 @@ const (
 )
 
 // awaitReplication calls ask until its diagnosis has another result than that only replication fails, or replicationWait has passed.
-func awaitReplication(ctx context.Context, ask func() (diagnosis, error)) (diagnosis, error) {
+func awaitReplication(ctx context.Context, ask func() (adminapi.Diagnosis, error)) (adminapi.Diagnosis, error) {
 	deadline := time.Now().Add(replicationWait)
 	for {
 		d, err := ask()
-		if err != nil || !d.failsOnly("replication") || time.Now().After(deadline) {
+		if err != nil || !failsOnly(d, "replication") || time.Now().After(deadline) {
 			return d, err
 		}
 		select {
@@ -27,7 +29,7 @@ func awaitReplication(ctx context.Context, ask func() (diagnosis, error)) (diagn
 	}
 }
 
-func (d diagnosis) failsOnly(name string) bool {
+func failsOnly(d adminapi.Diagnosis, name string) bool {
 	for _, check := range d.Checks {
 		if check.Status == "failed" && check.Name != name {
 			return false

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/adminapi"
 )
 
 func TestDoctorWaitsOnlyForReplication(t *testing.T) {
@@ -20,9 +22,9 @@ func TestDoctorWaitsOnlyForReplication(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()
-			d, err := awaitReplication(t.Context(), func() (d diagnosis, err error) {
+			d, err := awaitReplication(t.Context(), func() (d adminapi.Diagnosis, err error) {
 				if time.Since(start) >= c.lasts {
-					return diagnosis{OK: true}, nil
+					return adminapi.Diagnosis{OK: true}, nil
 				}
 				err = json.Unmarshal([]byte(`{"checks":[`+c.checks+`]}`), &d)
 				return d, err

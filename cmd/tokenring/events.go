@@ -1,17 +1,17 @@
 package main
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"net/url"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/adminapi"
 )
 
 // followEvery is how often events --follow polls.
@@ -50,8 +50,8 @@ type eventReader struct {
 	since  string
 	follow bool
 
-	all  eventPage       // what -o json prints at the end
-	seen map[string]bool // the messages of the gaps that were printed, and are still being reported
+	all  adminapi.EventPage // what -o json prints at the end
+	seen map[string]bool    // the messages of the gaps that were printed, and are still being reported
 }
 
 func (r *eventReader) run(c *cobra.Command, p *adminPort, _ []string) error {
@@ -63,15 +63,15 @@ func (r *eventReader) run(c *cobra.Command, p *adminPort, _ []string) error {
 	if r.limit != "" {
 		query.Set("limit", r.limit)
 	}
-	end, err := p.keepAlive()
+	end, err := p.KeepAlive()
 	if err != nil {
 		return err
 	}
 	defer end()
-	r.all, r.seen = eventPage{Raw: []json.RawMessage{}, Gaps: []eventGap{}, Complete: true}, map[string]bool{}
+	r.all, r.seen = adminapi.EventPage{Raw: []json.RawMessage{}, Gaps: []adminapi.EventGap{}, Complete: true}, map[string]bool{}
 	for ctx, found := c.Context(), 0; ; {
-		page, err := p.events(ctx, query)
-		_, refused := errors.AsType[*refusedError](err)
+		page, err := p.Events(ctx, query)
+		_, refused := errors.AsType[*adminapi.Error](err)
 		switch {
 		case err == nil:
 			if err := r.print(c, p.format, page); err != nil {
@@ -85,12 +85,10 @@ func (r *eventReader) run(c *cobra.Command, p *adminPort, _ []string) error {
 				return r.finish(c, p.format, found)
 			}
 		case r.follow && ctx.Err() != nil:
-		case lacksRoute(err):
-			return p.tooOld()
 		case !r.follow || refused || !query.Has("cursor"):
 			return err
 		default: // the node may be restarting, and the cursor keeps the place
-			r.warnOf(c, []eventGap{{Message: err.Error()}})
+			r.warnOf(c, []adminapi.EventGap{{Message: err.Error()}})
 		}
 		select {
 		case <-ctx.Done():
@@ -100,12 +98,12 @@ func (r *eventReader) run(c *cobra.Command, p *adminPort, _ []string) error {
 	}
 }
 
-func (r *eventReader) print(c *cobra.Command, format string, page *eventPage) error {
+func (r *eventReader) print(c *cobra.Command, format string, page *adminapi.EventPage) error {
 	var text strings.Builder
-	for i, e := range page.events {
+	for i, e := range page.Events {
 		switch {
 		case format != formatJSON:
-			fmt.Fprintf(&text, "%s  %s  %s  %s  %s\n", localTime(e.Time), e.Node, e.Limit, printable(e.Key), e.describe())
+			fmt.Fprintf(&text, "%s  %s  %s  %s  %s\n", localTime(e.Time), e.Node, e.Limit, printable(e.Key), describeEvent(&e))
 		case r.follow:
 			fmt.Fprintf(&text, "%s\n", escapeControls(page.Raw[i]))
 		default:
@@ -123,7 +121,7 @@ func (r *eventReader) print(c *cobra.Command, format string, page *eventPage) er
 }
 
 // warnOf prints each gap once, for as long as it lasts.
-func (r *eventReader) warnOf(c *cobra.Command, gaps []eventGap) {
+func (r *eventReader) warnOf(c *cobra.Command, gaps []adminapi.EventGap) {
 	seen := r.seen
 	if r.follow {
 		r.seen = map[string]bool{}
@@ -153,40 +151,4 @@ func (r *eventReader) finish(c *cobra.Command, format string, found int) error {
 		return err
 	}
 	return &exitError{code: exitIncomplete}
-}
-
-// An eventPage is the response to GET /v1/events.
-type eventPage struct {
-	Raw        []json.RawMessage `json:"events"` // so that -o json has the fields of later releases
-	NextCursor string            `json:"next_cursor"`
-	More       bool              `json:"more"`
-	Complete   bool              `json:"complete"`
-	Gaps       []eventGap        `json:"gaps"`
-	Begins     time.Time         `json:"begins"`
-
-	events []event
-}
-
-type eventGap struct {
-	Reason  string `json:"reason"`
-	Node    string `json:"node,omitempty"`
-	Limit   string `json:"limit,omitempty"`
-	Type    string `json:"type,omitempty"`
-	From    string `json:"from,omitempty"`
-	To      string `json:"to,omitempty"`
-	Message string `json:"message"`
-}
-
-func (p *adminPort) events(ctx context.Context, query url.Values) (*eventPage, error) {
-	var page eventPage
-	_, err := p.read(ctx, http.MethodGet, "/v1/events?"+query.Encode(), nil, &page, func() bool {
-		page.events = make([]event, len(page.Raw))
-		for i, raw := range page.Raw {
-			if json.Unmarshal(raw, &page.events[i]) != nil {
-				return false
-			}
-		}
-		return page.Raw != nil
-	})
-	return &page, err
 }

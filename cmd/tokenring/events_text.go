@@ -4,30 +4,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/adminapi"
 	"github.com/tokenring/tokenring/node/limits"
 )
-
-// An event is one entry of the feed.
-type event struct {
-	Type, Limit, Key, Plan, Node string
-	Time                         time.Time
-
-	denial
-	Count    int64
-	LastTime time.Time `json:"last_time"`
-	Cost     int64
-
-	Until time.Time
-
-	Percent     int
-	Used, Quota int64
-}
-
-// A denial has what equal denials have in common.
-type denial struct {
-	Reason, Parameters string
-	Shadow             bool
-}
 
 func localTime(t time.Time) string { return timeText(t.Local()) }
 
@@ -41,8 +20,8 @@ func timeText(t time.Time) string {
 	return t.Format(time.DateTime) + " " + name
 }
 
-// describe says what has happened, without the time, the limit and the key.
-func (e *event) describe() string {
+// describeEvent says what has happened, without the time, the limit and the key.
+func describeEvent(e *adminapi.Event) string {
 	plan := ""
 	if e.Plan != "" {
 		plan = ", plan " + e.Plan
@@ -55,12 +34,12 @@ func (e *event) describe() string {
 	case "threshold":
 		return fmt.Sprintf("reached %d%% of its quota, %d of %d used%s", e.Percent, e.Used, e.Quota, plan)
 	case "denied":
-		return e.describeDenials() + " (" + e.Parameters + plan + ")"
+		return describeDenials(e) + " (" + e.Parameters + plan + ")"
 	}
 	return printable(e.Type)
 }
 
-func (e *event) describeDenials() string {
+func describeDenials(e *adminapi.Event) string {
 	text := "denied"
 	if e.Shadow {
 		text = "shadow denied"

@@ -7,6 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/adminapi"
 )
 
 // A filter is the limit and the key that a listing is about. Each is an argument or a flag, and "" if it is not given.
@@ -44,12 +46,12 @@ func (f *filter) read(c *cobra.Command, args []string) error {
 		f.key, hasKey = args[0], true
 	}
 	if hasKey {
-		if _, err := keyQuery(f.key); err != nil {
+		if err := adminapi.CheckKey(f.key); err != nil {
 			return err
 		}
 	}
 	if hasLimit {
-		return checkLimitName(f.limit)
+		return adminapi.CheckLimitName(f.limit)
 	}
 	return nil
 }

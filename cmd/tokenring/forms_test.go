@@ -11,6 +11,7 @@ import (
 
 	"github.com/rivo/uniseg"
 
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/adminapi"
 	"github.com/tokenring/tokenring/node/limits"
 )
 
@@ -188,7 +189,7 @@ func TestWideTexts(t *testing.T) {
 // A token that was read from a file may have the line end of the file, which is not sent.
 func TestTokenWithALineEnd(t *testing.T) {
 	t.Setenv(tokenVariable, "abc\r\n")
-	if got := token(); got != "abc" {
+	if got := adminapi.Token(); got != "abc" {
 		t.Errorf("the token is %q", got)
 	}
 }

@@ -1,11 +1,8 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -14,8 +11,6 @@ import (
 
 	"github.com/tokenring/tokenring/transport/admin"
 )
-
-const gapsPath = "/v1/gaps"
 
 func newGaps() *cobra.Command {
 	c := newAdminCommand(&cobra.Command{
@@ -38,16 +33,12 @@ keep_usage): "tokenring usage" shows those with their IDs.`,
 }
 
 func listGaps(c *cobra.Command, p *adminPort, _ []string) error {
-	var list admin.GapList
-	answer, err := p.read(c.Context(), http.MethodGet, gapsPath, nil, &list, func() bool { return list.Gaps != nil })
-	if lacksRoute(err) {
-		return fmt.Errorf("%s cannot list gaps: upgrade the node, or name the admin port of a newer one with --admin", p.addr)
-	}
+	list, resp, err := p.Gaps(c.Context())
 	if err != nil {
 		return err
 	}
 	if len(list.Gaps) == 0 {
-		return show(c, p.format, answer, "No open gaps.\n")
+		return show(c, p.format, resp.JSON, "No open gaps.\n")
 	}
 	var text strings.Builder
 	for i, g := range list.Gaps {
@@ -62,7 +53,7 @@ func listGaps(c *cobra.Command, p *adminPort, _ []string) error {
 	if slices.ContainsFunc(list.Gaps, func(g admin.OpenGap) bool { return g.Reason.Acceptable() }) {
 		text.WriteString("\nTo accept a loss: tokenring gaps accept ID --reason TEXT\n")
 	}
-	return show(c, p.format, answer, text.String())
+	return show(c, p.format, resp.JSON, text.String())
 }
 
 func newGapsAccept() *cobra.Command {
@@ -86,10 +77,7 @@ Make sure that the node has stopped, because the gap ends when you accept it.`,
 		if strings.Trim(args[0], "./") == "" {
 			return fmt.Errorf("ID: %q is not the ID of a gap: expected one that tokenring gaps lists", args[0])
 		}
-		body, _ := json.Marshal(map[string]string{"reason": reason}) // cannot fail for this type
-		var gap admin.UsageInterval
-		path := gapsPath + "/" + url.PathEscape(args[0]) + "/accepted"
-		answer, err := p.read(c.Context(), http.MethodPut, path, body, &gap, func() bool { return gap.Accepted })
+		gap, resp, err := p.AcceptGap(c.Context(), args[0], reason)
 		if err != nil {
 			return err
 		}
@@ -97,7 +85,7 @@ Make sure that the node has stopped, because the gap ends when you accept it.`,
 		if gap.AcceptedFor != string([]rune(strings.TrimSpace(reason))) { // JSON replaces invalid UTF-8 in the same way
 			text += "It was already accepted, and keeps its reason: " + printable(gap.AcceptedFor) + "\n"
 		}
-		return show(c, p.format, answer, text)
+		return show(c, p.format, resp.JSON, text)
 	})
 	c.Flags().StringVar(&reason, "reason", "", "`text` that explains why the loss is accepted, for reports and the audit log: at most 256 bytes (required)")
 	return c

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -13,9 +12,10 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/adminapi"
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/daemon"
 	"github.com/tokenring/tokenring/input"
 	"github.com/tokenring/tokenring/node/limits"
-	"github.com/tokenring/tokenring/transport/admin"
 )
 
 // columns is the width of the narrowest common terminals. All texts for people fit into it.
@@ -36,7 +36,8 @@ func documentVariables(c *cobra.Command, addresses ...string) {
 		c.Annotations = map[string]string{}
 	}
 	const line = "\n  %-15s  %s"
-	text := fmt.Sprintf(line+line, tokenVariable, "access token to send, if the node requires one", caVariable, "CA certificate file; enables TLS")
+	text := fmt.Sprintf(line+line, daemon.TokenVariable, "access token to send, if the node requires one",
+		daemon.CAVariable, "CA certificate file; enables TLS")
 	for _, name := range addresses {
 		text += fmt.Sprintf(line, name, "address of the node, unless a flag gives one")
 	}
@@ -324,15 +325,14 @@ const completionTimeout = 500 * time.Millisecond
 
 // limitNames makes shells offer the names of the limits of a running node.
 func limitNames(c *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
-	a := adminAddress()
-	if a.resolve(c) != nil {
+	api, err := clientFor(c, adminapi.Admin)
+	if err != nil {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
 	ctx, cancel := context.WithTimeout(c.Context(), completionTimeout)
 	defer cancel()
-	var all admin.Limits
 	// If the node does not answer, the shell offers nothing. It cannot show an error.
-	_, _ = a.read(ctx, http.MethodGet, "/v1/limits", nil, &all, func() bool { return true })
+	all, _, _ := api.Limits(ctx)
 	var names []string
 	for _, l := range all.Limits {
 		names = append(names, l.Name)

@@ -10,26 +10,15 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/adminapi"
 	"github.com/tokenring/tokenring/input"
 	"github.com/tokenring/tokenring/transport/admin"
 )
 
 // This file has what key show says beyond the state of a bucket: the rule of the key, and its recent events.
 
-// An appliedRule says which parameters apply to a key, and where they come from.
-type appliedRule struct {
-	Parameters   string
-	Shadow       bool
-	Lockout      string
-	MaxPause     string `json:"max_pause"`
-	ColocateWith string `json:"colocate_with"`
-	Limit        admin.Terms
-	Override     *admin.Override
-	PlanFrom     string `json:"plan_from"`
-}
-
-// summary returns the parameters and the options that decide a check.
-func (r *appliedRule) summary() string {
+// describeRule returns the parameters and the options that decide a check.
+func describeRule(r *adminapi.AppliedRule) string {
 	text := r.Parameters
 	if r.Lockout != "" {
 		text += ", lockout " + r.Lockout
@@ -46,14 +35,15 @@ func (r *appliedRule) summary() string {
 	return text
 }
 
-// explain returns the lines about the rule of a key, which may be nil.
-func (r *appliedRule) explain(k *keyState) string {
+// explainRule returns the lines about the rule of a key, or "" if the node has sent none.
+func explainRule(k *adminapi.KeyState) string {
+	r := k.Rule
 	if r == nil {
 		return ""
 	}
 	text := "\n"
 	line := func(name, value string) { text += fmt.Sprintf("%-9s %s\n", name+":", value) }
-	line("rule", r.summary())
+	line("rule", describeRule(r))
 	line("limit", k.Limit+", "+originOf(&r.Limit))
 	if o := r.Override; o != nil {
 		until := ""
@@ -97,7 +87,7 @@ func originOf(t *admin.Terms) string {
 }
 
 // eventKey returns the key by which to look for the events of this state. An IPv6 address also finds those of its network.
-func (k *keyState) eventKey(typed string) string {
+func eventKey(k *adminapi.KeyState, typed string) string {
 	if _, err := netip.ParseAddr(typed); err == nil {
 		return typed
 	}
@@ -105,10 +95,10 @@ func (k *keyState) eventKey(typed string) string {
 }
 
 // recentEvents are the latest events of a key.
-type recentEvents struct{ *eventPage }
+type recentEvents struct{ *adminapi.EventPage }
 
 func (p *adminPort) recentEvents(ctx context.Context, limit, key string) (recentEvents, error) {
-	page, err := p.events(ctx, url.Values{"limit": {limit}, "key": {key}, "order": {"newest"}, "page_size": {"100"}})
+	page, err := p.Events(ctx, url.Values{"limit": {limit}, "key": {key}, "order": {"newest"}, "page_size": {"100"}})
 	return recentEvents{page}, err
 }
 
@@ -127,15 +117,15 @@ var pastLocks = strings.NewReplacer(
 // summary lists the first few events, with the denials of all nodes together.
 func (r recentEvents) summary(p *adminPort, limit, key string) string {
 	const most = 10
-	all, text := foldDenials(r.events), "\nRecent events, the newest first:\n"
+	all, text := foldDenials(r.Events), "\nRecent events, the newest first:\n"
 	if len(all) == 0 {
 		text = "\nNo denials, lockouts, pauses or thresholds since " + localTime(r.Begins) + ".\n"
 	}
 	for _, e := range all[:min(len(all), most)] {
-		text += fmt.Sprintf("  %s  %s\n", localTime(e.Time), pastLocks.Replace(e.describe()))
+		text += fmt.Sprintf("  %s  %s\n", localTime(e.Time), pastLocks.Replace(describeEvent(&e)))
 	}
 	if len(all) > most || r.More {
-		text += "All of them: " + p.command("events "+input.ShellWord(limit)+" "+input.ShellWord(key)) + "\n"
+		text += "All of them: " + p.Command("events "+input.ShellWord(limit)+" "+input.ShellWord(key)) + "\n"
 	}
 	for _, gap := range r.Gaps {
 		text += "Incomplete: " + printable(gap.Message) + ".\n"
@@ -144,11 +134,11 @@ func (r recentEvents) summary(p *adminPort, limit, key string) string {
 }
 
 // foldDenials joins equal denials that different nodes have counted, or that follow each other closely. The newest come first.
-func foldDenials(events []event) (all []event) {
+func foldDenials(events []adminapi.Event) (all []adminapi.Event) {
 	const pause = time.Minute
 	for _, e := range events {
-		at := slices.IndexFunc(all, func(later event) bool {
-			return e.Type == "denied" && later.denial == e.denial && later.Plan == e.Plan && later.Time.Sub(e.LastTime) < pause
+		at := slices.IndexFunc(all, func(later adminapi.Event) bool {
+			return e.Type == "denied" && later.Denial == e.Denial && later.Plan == e.Plan && later.Time.Sub(e.LastTime) < pause
 		})
 		if at < 0 {
 			all = append(all, e)

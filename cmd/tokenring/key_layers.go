@@ -1,15 +1,12 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tokenring/tokenring/node/limits"
-	"github.com/tokenring/tokenring/transport/admin"
 )
 
 func newKeyBan() *cobra.Command {
@@ -75,50 +72,32 @@ func addFor(c *cobra.Command, usage string) {
 
 // putLayer sets a ban or a grant with these fields and that of --for.
 func (p *adminPort) putLayer(c *cobra.Command, t *keyTarget, kind string, fields map[string]string) error {
-	path, err := t.path("/" + kind)
-	if err != nil {
-		return err
-	}
 	if f := c.Flag("for"); f.Changed {
 		fields["for"] = f.Value.String()
 	}
-	var now struct {
-		admin.Layer
-		editNotes
-	}
-	body, _ := json.Marshal(fields) // cannot fail for this type
-	answer, err := p.read(c.Context(), http.MethodPut, path, body, &now, func() bool { return now.Key != "" })
+	now, resp, err := p.PutLayer(c.Context(), kind, t.limit, t.key, fields)
 	if err != nil {
-		return p.explainOldRoute(err)
+		return err
 	}
-	p.passOnWarnings(c, now.editNotes, nil)
+	p.passOnWarnings(c, now.Warnings, nil)
 	state := "banned"
 	if kind == limits.Grant {
 		state = fmt.Sprint("granted ", now.Amount)
 	}
-	return show(c, p.format, answer, fmt.Sprintf("%s in %s: %s %s\n", printable(now.Key), t.limit, state, until(&now.Layer))+now.droppedLines())
+	return show(c, p.format, resp.JSON, fmt.Sprintf("%s in %s: %s %s\n", printable(now.Key), t.limit, state, until(&now.Layer))+droppedLines(now.Dropped))
 }
 
 func (p *adminPort) deleteLayer(c *cobra.Command, t *keyTarget, kind string) error {
-	path, err := t.path("/" + kind)
+	done, resp, err := p.DeleteLayer(c.Context(), kind, t.limit, t.key)
 	if err != nil {
 		return err
-	}
-	var done struct {
-		Key       string
-		Deleted   bool
-		CoveredBy *admin.Layer `json:"covered_by"`
-	}
-	answer, err := p.read(c.Context(), http.MethodDelete, path, nil, &done, func() bool { return done.Key != "" })
-	if err != nil {
-		return p.explainOldRoute(err)
 	}
 	text := fmt.Sprintf("%s in %s: its %s is removed\n", shownKey(t.key, done.Key), t.limit, kind)
 	if !done.Deleted {
 		text = ""
-		warn(c, "the key had no %s of its own, so nothing has changed: %s shows what applies", kind, p.command("key show "+t.limit+" KEY"))
+		warn(c, "the key had no %s of its own, so nothing has changed: %s shows what applies", kind, p.Command("key show "+t.limit+" KEY"))
 	}
-	if err := show(c, p.format, answer, text); err != nil || done.CoveredBy == nil {
+	if err := show(c, p.format, resp.JSON, text); err != nil || done.CoveredBy == nil {
 		return err
 	}
 	return fmt.Errorf("the %s of %s still applies to the key, %s", kind, printable(done.CoveredBy.Key), until(done.CoveredBy))

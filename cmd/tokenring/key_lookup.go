@@ -2,68 +2,43 @@ package main
 
 import (
 	"fmt"
-	"net/http"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/adminapi"
 )
 
 // This file has key show --all-limits.
 
-// A keyLookup is the admin port's response about a key under all limits.
-type keyLookup struct {
-	Verdict  *keyVerdict
-	DeniedBy []string `json:"denied_by"`
-	Limits   []keyState
-	Unknown  []string
-	Complete bool
-}
-
-// A keyVerdict is the node's sentence about a key, with the commands that change it.
-type keyVerdict struct {
-	State    string
-	Summary  string
-	Until    time.Time
-	Commands []string
-	Effect   string
-}
-
-func (p *adminPort) showInAllLimits(c *cobra.Command, key string, who *customer) error {
-	query, err := keyQuery(key)
+func (p *adminPort) showInAllLimits(c *cobra.Command, key string, who *adminapi.Customer) error {
+	found, resp, err := p.LookUpKey(c.Context(), key, *who)
 	if err != nil {
 		return err
 	}
-	var found keyLookup
-	answer, err := p.read(c.Context(), http.MethodGet, "/v1/keys"+query+who.query(), nil, &found, func() bool { return found.Verdict != nil })
-	if lacksRoute(err) {
-		return p.tooOld()
-	} else if err != nil {
-		return err
-	}
-	if err := show(c, p.format, answer, found.text(p, who)); err != nil || found.Complete {
+	if err := show(c, p.format, resp.JSON, describeLookup(&found, p, who)); err != nil || found.Complete {
 		return err
 	}
 	if len(found.Unknown) == 0 {
-		return fmt.Errorf("%s cannot reach the other nodes: use the admin port of another node", p.addr)
+		return fmt.Errorf("%s cannot reach the other nodes: use the admin port of another node", p.Addr)
 	}
-	return fmt.Errorf("the usage in %s is unknown: %w", count(len(found.Unknown), "limit"), p.unreachable(c.Context(), false))
+	return fmt.Errorf("the usage in %s is unknown: %w", count(len(found.Unknown), "limit"), p.Unreachable(c.Context(), false))
 }
 
-// text returns the verdict, and a paragraph for each limit.
-func (l *keyLookup) text(p *adminPort, who *customer) string {
-	text := l.Verdict.text(p)
+// describeLookup returns the verdict, and a paragraph for each limit.
+func describeLookup(l *adminapi.KeyLookup, p *adminPort, who *adminapi.Customer) string {
+	text := describeVerdict(l.Verdict, p)
 	if len(l.DeniedBy) > 1 {
 		text += "Also denied by " + printable(strings.Join(l.DeniedBy[1:], ", ")) + ".\n"
 	}
 	for i := range l.Limits {
 		k := &l.Limits[i]
-		details := k.lines(&keyTarget{limit: printable(k.Limit), key: k.Key}, who)
+		details := keyLines(k, &keyTarget{limit: printable(k.Limit), key: k.Key}, who)
 		if k.Rule != nil {
-			details += "rule: " + k.Rule.summary() + "\n"
+			details += "rule: " + describeRule(k.Rule) + "\n"
 		}
 		if v := k.Verdict; v != nil && v.State != "allowed" && v.Summary != l.Verdict.Summary {
-			details += v.text(p)
+			details += describeVerdict(v, p)
 		}
 		text += "\n" + strings.ReplaceAll(strings.TrimSuffix(details, "\n"), "\n", "\n  ") + "\n"
 	}
@@ -73,8 +48,8 @@ func (l *keyLookup) text(p *adminPort, who *customer) string {
 	return text
 }
 
-// text returns the sentence, and each command on a line of its own, for the node that was asked.
-func (v *keyVerdict) text(p *adminPort) string {
+// describeVerdict returns the sentence, and each command on a line of its own, for the node that was asked.
+func describeVerdict(v *adminapi.KeyVerdict, p *adminPort) string {
 	text := printable(v.Summary)
 	if !v.Until.IsZero() {
 		text += " until " + localTime(v.Until)
@@ -86,7 +61,7 @@ func (v *keyVerdict) text(p *adminPort) string {
 	for _, line := range v.Commands {
 		// The address goes before the arguments, which may begin with "--".
 		if words := strings.SplitN(line, " ", 4); len(words) == 4 {
-			line = p.command(words[1]+" "+words[2]) + " " + words[3]
+			line = p.Command(words[1]+" "+words[2]) + " " + words[3]
 		}
 		text += "  " + line + "\n"
 	}

@@ -3,27 +3,15 @@ package main
 import (
 	"errors"
 	"fmt"
-	"net/http"
-	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/adminapi"
 )
-
-// restored is what a reset or an unlock has done.
-type restored struct {
-	Keys     *int  `json:"count"`    // nil from an older node
-	Unlocked int   `json:"unlocked"` // lockouts and pauses
-	Unpaused int   `json:"unpaused"`
-	Erased   int64 `json:"erased"`
-	Billed   bool  `json:"billed"`
-}
-
-// lockouts returns how many lockouts were ended.
-func (r *restored) lockouts() int { return r.Unlocked - r.Unpaused }
 
 func newKeyReset() *cobra.Command {
 	var t keyTarget
-	var who customer
+	var who adminapi.Customer
 	var yes bool
 	c := newKeyCommand(&cobra.Command{
 		Use:   "reset LIMIT KEY",
@@ -40,17 +28,17 @@ nodes, the command asks first on a terminal, unless --yes is given.`,
   tokenring key reset api --all --yes`,
 	}, &t, 0, func(c *cobra.Command, p *adminPort, _ []string) error {
 		switch {
-		case t.all && who.given():
+		case t.all && who.Given():
 			return errors.New("--plan and --anchor-day apply to one key: remove them, or remove --all")
 		case t.all && !yes:
 			return fmt.Errorf("this would erase the usage of every key of %s, also from the usage report: add --yes, or use %s to end only the lockouts and pauses",
-				printable(t.limit), p.command("key unlock LIMIT --all"))
+				printable(t.limit), p.Command("key unlock LIMIT --all"))
 		}
-		return p.restore(c, &t, "", &who)
+		return p.restore(c, &t, adminapi.Reset, &who)
 	})
 	c.Flags().BoolVar(&t.all, "all", false, "reset every key of the limit; needs --yes")
 	c.Flags().BoolVar(&yes, "yes", false, "confirm --all")
-	who.addFlags(c)
+	addCustomerFlags(c, &who)
 	addDiscardFlag(c)
 	return c
 }
@@ -71,22 +59,25 @@ reserved times, so the rate can be exceeded once.`,
 		Example: `  tokenring key unlock login alice
   tokenring key unlock tokens vendor
   tokenring key unlock login --all`,
-	}, &t, 0, func(c *cobra.Command, p *adminPort, _ []string) error { return p.restore(c, &t, "/lock", &customer{}) })
+	}, &t, 0, func(c *cobra.Command, p *adminPort, _ []string) error {
+		return p.restore(c, &t, adminapi.Unlock, &adminapi.Customer{})
+	})
 	c.Flags().BoolVar(&t.all, "all", false, "unlock every locked or paused key of the limit")
 	return c
 }
 
-// restore sends a reset, or with a suffix an unlock, and says what it has done.
-func (p *adminPort) restore(c *cobra.Command, t *keyTarget, suffix string, who *customer) error {
+// restore sends a reset or an unlock, and says what it has done.
+func (p *adminPort) restore(c *cobra.Command, t *keyTarget, op adminapi.RestoreOp, who *adminapi.Customer) error {
 	if t.all {
-		return p.restoreAll(c, t, suffix)
+		return p.restoreAll(c, t, op)
 	}
-	a, answer, err := p.askKey(c, http.MethodDelete, t, suffix, who)
+	a, resp, err := p.Restore(c.Context(), op, t.limit, t.key, *who)
 	if err != nil {
 		return err
 	}
-	text := a.lines(t, who)
-	if a.lockouts() > 0 {
+	notePlan(c, who.Plan, &a.CheckResult)
+	text := keyLines(&a, t, who)
+	if a.Lockouts() > 0 {
 		text += "ended its lockout\n"
 	}
 	if a.Unpaused > 0 {
@@ -102,8 +93,8 @@ func (p *adminPort) restore(c *cobra.Command, t *keyTarget, suffix string, who *
 		}
 		warnOfBilled(c, a.Erased, undo)
 	}
-	p.passOnWarnings(c, a.editNotes, nil)
-	return show(c, p.format, answer, text)
+	p.passOnWarnings(c, a.Warnings, nil)
+	return show(c, p.format, resp.JSON, text)
 }
 
 func warnOfBilled(c *cobra.Command, erased int64, undo string) {
@@ -111,36 +102,25 @@ func warnOfBilled(c *cobra.Command, erased int64, undo string) {
 		"To put them back, %s", erased, undo)
 }
 
-func (p *adminPort) restoreAll(c *cobra.Command, t *keyTarget, suffix string) error {
-	path, err := t.path(suffix)
+func (p *adminPort) restoreAll(c *cobra.Command, t *keyTarget, op adminapi.RestoreOp) error {
+	done, resp, err := p.RestoreAll(c.Context(), op, t.limit)
 	if err != nil {
 		return err
 	}
-	var done struct {
-		restored
-		editNotes
-	}
-	p.patience = time.Hour // there may be millions of keys
-	answer, err := p.readGuarded(c, http.MethodDelete, path, nil, &done, func() bool { return done.Keys != nil })
-	if rejectsField(err, "key") { // a node that does not know all=true requires a key
-		return fmt.Errorf("the node at %s is too old for --all, and nothing was changed: upgrade all nodes first", p.addr)
-	} else if err != nil {
-		return p.explainOldRoute(err)
-	}
 	text := fmt.Sprintf("%s: unlocked %s", t.limit, count(done.Unlocked, "key"))
-	if suffix == "" {
-		text = fmt.Sprintf("%s: reset %s, erased a usage of %d, and ended %s", t.limit, count(*done.Keys, "key"), done.Erased, count(done.lockouts(), "lockout"))
+	if op == adminapi.Reset {
+		text = fmt.Sprintf("%s: reset %s, erased a usage of %d, and ended %s", t.limit, count(*done.Keys, "key"), done.Erased, count(done.Lockouts(), "lockout"))
 	}
 	switch {
 	case done.Unpaused == 0:
-	case suffix == "":
+	case op == adminapi.Reset:
 		text += " and " + count(done.Unpaused, "pause")
 	default:
 		text += ", which ended " + count(done.Unpaused, "pause")
 	}
-	p.passOnWarnings(c, done.editNotes, nil)
+	p.passOnWarnings(c, done.Warnings, nil)
 	if done.Billed {
 		warnOfBilled(c, done.Erased, "charge each key its usage with tokenring check --charge: the audit log lists the usage of the first 1000 keys")
 	}
-	return show(c, p.format, answer, text+"\n")
+	return show(c, p.format, resp.JSON, text+"\n")
 }

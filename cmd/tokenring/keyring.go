@@ -3,17 +3,13 @@ package main
 import (
 	"crypto/rand"
 	"encoding/base64"
-	"encoding/json"
 	"fmt"
-	"net/http"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/transport/admin"
 )
-
-const keyringPath = "/v1/keyring"
 
 func newKeyring() *cobra.Command {
 	return newGroup(&cobra.Command{
@@ -39,7 +35,13 @@ key from it after step 3.`,
 		Short:   "List the installed gossip keys, and which one is in use",
 		Example: "  tokenring keyring list\n  tokenring keyring list -o json",
 		Args:    noArguments,
-	}, func(c *cobra.Command, p *adminPort, _ []string) error { return p.keyring(c, http.MethodGet, "", nil) }),
+	}, func(c *cobra.Command, p *adminPort, _ []string) error {
+		list, resp, err := p.Keyring(c.Context())
+		if err != nil {
+			return err
+		}
+		return show(c, p.format, resp.JSON, keyringTable(list))
+	}),
 		newKeyChange(members.InstallKey, "install [KEY]", "Install a gossip key on all nodes; by default a new random one"),
 		newKeyChange(members.UseKey, "use NAME", "Make all nodes encrypt with an installed gossip key"),
 		newKeyChange(members.RemoveKey, "remove NAME", "Remove an unused gossip key from all nodes"))
@@ -59,40 +61,30 @@ func newKeyChange(change members.KeyChange, use, short string) *cobra.Command {
 			return exactArguments(c, args)
 		},
 	}, func(c *cobra.Command, p *adminPort, args []string) error {
-		if len(args) > 0 {
-			err := p.keyring(c, http.MethodPost, "/"+string(change), args)
-			if err == nil && change == members.RemoveKey {
-				_, err = fmt.Fprintln(c.ErrOrStderr(), `Delete the key from the --gossip-keys file of each node too, and put the key in
+		isGenerated := len(args) == 0
+		if isGenerated {
+			key := make([]byte, 32)
+			rand.Read(key) // cannot fail
+			args = []string{base64.StdEncoding.EncodeToString(key)}
+		}
+		list, resp, err := p.ChangeKeyring(c.Context(), change, args[0])
+		if err != nil {
+			return err
+		}
+		if err := show(c, p.format, resp.JSON, keyringTable(list)); err != nil {
+			return err
+		}
+		if change == members.RemoveKey {
+			_, err = fmt.Fprintln(c.ErrOrStderr(), `Delete the key from the --gossip-keys file of each node too, and put the key in
 use on the first line. A node that starts with a removed key cannot join.`)
-			}
-			return err
+		} else if isGenerated {
+			_, err = fmt.Fprintf(c.ErrOrStderr(), "Add this line to the --gossip-keys file of each node, and move it to the top\nwhen the key is in use:\n%s\n", args[0])
 		}
-		key := make([]byte, 32)
-		rand.Read(key) // cannot fail
-		text := base64.StdEncoding.EncodeToString(key)
-		if err := p.keyring(c, http.MethodPost, "/"+string(change), []string{text}); err != nil {
-			return err
-		}
-		_, err := fmt.Fprintf(c.ErrOrStderr(), `Add this line to the --gossip-keys file of each node, and move it to the top
-when the key is in use:
-%s
-`, text)
 		return err
 	})
 }
 
-// keyring sends a request to the admin port, with a key if it changes that. It prints which keys there are
-// afterwards.
-func (p *adminPort) keyring(c *cobra.Command, method, path string, key []string) error {
-	var body []byte
-	if len(key) > 0 {
-		body, _ = json.Marshal(map[string]string{"key": key[0]}) // cannot fail for this type
-	}
-	var list admin.KeyList
-	answer, err := p.read(c.Context(), method, keyringPath+path, body, &list, func() bool { return list.Keys != nil })
-	if err != nil {
-		return err
-	}
+func keyringTable(list admin.KeyList) string {
 	t := newTable("NAME", "IN USE")
 	for _, k := range list.Keys {
 		use := ""
@@ -101,5 +93,5 @@ func (p *adminPort) keyring(c *cobra.Command, method, path string, key []string)
 		}
 		t.row(k.Name, use)
 	}
-	return show(c, p.format, answer, t.String())
+	return t.String()
 }

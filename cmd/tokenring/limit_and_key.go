@@ -3,9 +3,10 @@ package main
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/adminapi"
 )
 
 // A limitFlag is the value of --limit in the commands that take LIMIT KEY or KEY --limit LIMIT.
@@ -40,7 +41,7 @@ func (l *limitFlag) with(c *cobra.Command, args []string) (limit, key string, er
 
 // explainOrder adds to an error about an unknown limit that LIMIT and KEY may be swapped.
 func explainOrder(err error, args []string) error {
-	if len(args) == 2 && namesLimits(args[1]) && refusedWith(err, "unknown_limit") {
+	if len(args) == 2 && namesLimits(args[1]) && adminapi.HasCode(err, "unknown_limit") {
 		return fmt.Errorf("%w. The limit comes before the key", err)
 	}
 	return err
@@ -48,7 +49,7 @@ func explainOrder(err error, args []string) error {
 
 // namesLimits reports whether an argument can be the name of a limit, or a list of them.
 func namesLimits(arg string) bool {
-	return !slices.ContainsFunc(splitLimits(arg), func(name string) bool { return name != "" && checkLimitName(name) != nil })
+	return !slices.ContainsFunc(adminapi.SplitLimits(arg), func(name string) bool { return name != "" && adminapi.CheckLimitName(name) != nil })
 }
 
 func formError(c *cobra.Command, args []string) error {
@@ -56,13 +57,4 @@ func formError(c *cobra.Command, args []string) error {
 		return err
 	}
 	return fmt.Errorf("wrong number of arguments, %d: expected %[2]s LIMIT KEY or %[2]s KEY --limit LIMIT", len(args), c.CommandPath())
-}
-
-// splitLimits returns the names in a list that is separated by commas.
-func splitLimits(list string) []string {
-	names := strings.Split(list, ",")
-	for i := range names {
-		names[i] = strings.TrimSpace(names[i])
-	}
-	return names
 }

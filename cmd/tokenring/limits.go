@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,11 +16,10 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/adminapi"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/transport/admin"
 )
-
-const limitsPath = "/v1/limits"
 
 func newLimits() *cobra.Command {
 	return newGroup(&cobra.Command{
@@ -62,17 +59,17 @@ is a limits file for serve --limits and limits apply.`,
 
 func getLimits(c *cobra.Command, p *adminPort, args []string) error {
 	var (
-		all    admin.Limits
-		answer []byte
-		text   string
-		err    error
+		all  admin.Limits
+		resp adminapi.Response
+		text string
+		err  error
 	)
 	if len(args) > 0 {
 		var l admin.Limit
-		l, answer, err = p.limit(c, args[0])
+		l, resp, err = p.Limit(c.Context(), args[0])
 		all.Limits, text = []admin.Limit{l}, explain(p, &l)
 	} else {
-		all, answer, err = p.limits(c)
+		all, resp, err = p.Limits(c.Context())
 		text = listLimits(all.Limits) + listDormant(p, all.Dormant)
 	}
 	if err != nil {
@@ -86,45 +83,7 @@ func getLimits(c *cobra.Command, p *adminPort, args []string) error {
 			warn(c, "a limits file cannot contain bans and grants, so they are left out: -o json lists them")
 		}
 	}
-	return show(c, p.format, answer, text)
-}
-
-// limits asks the node for all limits. It also returns the JSON of the answer.
-func (p *adminPort) limits(c *cobra.Command) (all admin.Limits, answer []byte, err error) {
-	answer, err = p.read(c.Context(), http.MethodGet, limitsPath, nil, &all, func() bool { return all.Limits != nil })
-	return all, answer, err
-}
-
-// limit asks the node for one limit. It also returns the JSON of the answer.
-func (p *adminPort) limit(c *cobra.Command, name string) (l admin.Limit, answer []byte, err error) {
-	path, err := limitPath(name, "")
-	if err == nil {
-		answer, err = p.read(c.Context(), http.MethodGet, path, nil, &l, func() bool { return l.Name != "" })
-	}
-	return l, answer, err
-}
-
-// limitPath returns the path of a limit on the admin port, or of its override for a key.
-func limitPath(name, key string) (string, error) {
-	if err := setName(&name, name); err != nil {
-		return "", err
-	}
-	if key == "" {
-		return limitsPath + "/" + name, nil
-	}
-	query, err := keyQuery(key)
-	return limitsPath + "/" + name + "/overrides" + query, err
-}
-
-func keyQuery(key string) (string, error) {
-	if len(key) > bucket.MaxKeyBytes { // probably a signed token, so it is not quoted
-		return "", fmt.Errorf("a text of %d bytes is not a key: expected 1 to %d bytes of UTF-8, or its digest, %s",
-			len(key), bucket.MaxKeyBytes, bucket.Digest(key))
-	}
-	if !limits.ValidKey(key) {
-		return "", fmt.Errorf("%.64q is not a key: expected 1 to %d bytes of UTF-8", key, bucket.MaxKeyBytes)
-	}
-	return "?key=" + url.QueryEscape(key), nil
+	return show(c, p.format, resp.JSON, text)
 }
 
 // limitsFile returns limits as the text of a limits file.
@@ -188,7 +147,7 @@ func listDormant(p *adminPort, dormant map[string]int) string {
 		t.row(name, dormant[name])
 	}
 	return fmt.Sprintf("\n%sTheir limit was removed. They apply again when it is restored with the same kind.\n%s deletes a limit with all its overrides.\n",
-		t, p.command("limits rm NAME"))
+		t, p.Command("limits rm NAME"))
 }
 
 // mostOverrides is how many overrides of a limit are shown. With more, the limit itself would scroll out of
@@ -219,10 +178,10 @@ func explain(p *adminPort, l *admin.Limit) string {
 	}
 	fmt.Fprintf(&b, "\n%s", t)
 	if more := len(l.Overrides) - mostOverrides; more > 0 {
-		fmt.Fprintf(&b, "and %d more: %s shows all\n", more, p.command("limits get "+l.Name+" -o yaml"))
+		fmt.Fprintf(&b, "and %d more: %s shows all\n", more, p.Command("limits get "+l.Name+" -o yaml"))
 	}
 	if n := countExpired(l.Overrides); n > 0 {
-		fmt.Fprintf(&b, "%s expired: %s deletes one\n", count(n, "override"), p.command("limits rm "+l.Name+" --key KEY"))
+		fmt.Fprintf(&b, "%s expired: %s deletes one\n", count(n, "override"), p.Command("limits rm "+l.Name+" --key KEY"))
 	}
 	return b.String()
 }
@@ -244,7 +203,7 @@ func listLayers(p *adminPort, l *admin.Limit, heading string, all []admin.Layer)
 		}
 	}
 	if more := len(all) - mostOverrides; more > 0 {
-		return fmt.Sprintf("\n%sand %d more: %s shows all\n", t, more, p.command("limits get "+l.Name+" -o json"))
+		return fmt.Sprintf("\n%sand %d more: %s shows all\n", t, more, p.Command("limits get "+l.Name+" -o json"))
 	}
 	return "\n" + t.String()
 }
@@ -355,11 +314,6 @@ func ago(d time.Duration) string {
 		return fmt.Sprintf("%dh ago", d/time.Hour)
 	}
 	return fmt.Sprintf("%dd ago", d/(24*time.Hour))
-}
-
-// digestIn returns the form that a key has if the limit is secret. It is the same for all spellings of the key.
-func digestIn(l *admin.Limit, key string) string {
-	return (&limits.Rule{Secret: true, Identify: strings.TrimPrefix(l.Identify, "header:")}).Key(key)
 }
 
 // shownKey returns the key to print for one that the operator has typed: the node's digest, if it has sent one.

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -32,10 +31,15 @@ fields that the file omits.`,
 		Args:              exactArguments,
 		ValidArgsFunction: limitsFiles,
 	}, func(c *cobra.Command, p *adminPort, args []string) error {
-		if dryRun {
-			return previewLimits(c, p, args[0], prune)
+		data, set, err := readLimits(c, args[0])
+		if err != nil {
+			return err
 		}
-		return applyLimits(c, p, args[0], prune)
+		printWarnings(c, args[0], set.Warnings())
+		if dryRun {
+			return previewLimits(c, p, data, prune)
+		}
+		return applyLimits(c, p, data, set, prune)
 	})
 	c.Flags().BoolVar(&prune, "prune", false, "delete limits and overrides that are not in the file")
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "print the changes without applying them")
@@ -43,24 +47,14 @@ fields that the file omits.`,
 	return c
 }
 
-func applyLimits(c *cobra.Command, p *adminPort, file string, prune bool) error {
-	data, set, err := limitsToSend(c, file)
+func applyLimits(c *cobra.Command, p *adminPort, data []byte, set *limits.Set, prune bool) error {
+	before, _, err := p.Limits(c.Context())
 	if err != nil {
 		return err
 	}
-	before, _, err := p.limits(c)
+	after, resp, err := p.ApplyLimits(c.Context(), data, prune)
 	if err != nil {
 		return err
-	}
-	var after struct {
-		Limits []admin.Limit
-		editNotes
-	}
-	p.expectKnownFields()
-	answer, err := p.readGuarded(c, http.MethodPut, fmt.Sprintf("%s?prune=%t", limitsPath, prune), data, &after,
-		func() bool { return after.Limits != nil })
-	if err != nil {
-		return p.explainOldNode(err)
 	}
 	said := slices.Clone(set.Warnings())
 	for _, l := range after.Limits {
@@ -79,7 +73,7 @@ func applyLimits(c *cobra.Command, p *adminPort, file string, prune bool) error 
 			warn(c, "%s", text)
 		}
 	}
-	text := after.droppedLines() + changes(before.Limits, after.Limits)
+	text := droppedLines(after.Dropped) + changes(before.Limits, after.Limits)
 	if prune {
 		for _, name := range slices.Sorted(maps.Keys(before.Dormant)) {
 			text += fmt.Sprintf("%s: dormant overrides: %d deleted or replaced\n", name, before.Dormant[name])
@@ -88,16 +82,7 @@ func applyLimits(c *cobra.Command, p *adminPort, file string, prune bool) error 
 	if n := countMissing(set, after.Limits); n > 0 && !prune {
 		text += fmt.Sprintf("limits or overrides that are not in the file and stay: %d; --prune deletes them\n", n)
 	}
-	return show(c, p.format, answer, text)
-}
-
-// limitsToSend reads a limits file, prints its warnings, and returns it in a form that older nodes parse too.
-func limitsToSend(c *cobra.Command, file string) (data []byte, set *limits.Set, err error) {
-	if data, set, err = readLimits(c, file); err != nil {
-		return nil, nil, err
-	}
-	printWarnings(c, file, set.Warnings())
-	return limits.Portable(data), set, nil
+	return show(c, p.format, resp.JSON, text)
 }
 
 // countMissing returns how many limits are not in a file, plus how many overrides of the other limits are

@@ -1,9 +1,7 @@
 package main
 
 import (
-	"errors"
 	"fmt"
-	"net/http"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -12,17 +10,9 @@ import (
 )
 
 // previewLimits prints what applyLimits would change.
-func previewLimits(c *cobra.Command, p *adminPort, file string, prune bool) error {
-	data, _, err := limitsToSend(c, file)
+func previewLimits(c *cobra.Command, p *adminPort, data []byte, prune bool) error {
+	diff, resp, err := p.DiffLimits(c.Context(), data, prune)
 	if err != nil {
-		return err
-	}
-	var diff admin.Diff
-	answer, err := p.readGuarded(c, http.MethodPost, fmt.Sprintf("%s/diff?prune=%t", limitsPath, prune), data, &diff,
-		func() bool { return diff.Changes != nil })
-	if refused, ok := errors.AsType[*refusedError](err); ok && refused.code == "method_not_allowed" {
-		return fmt.Errorf("the node at %s is too old for --dry-run, and nothing was changed: upgrade it, or name a newer node with --admin", p.addr)
-	} else if err != nil {
 		return err
 	}
 	var b strings.Builder
@@ -39,7 +29,7 @@ func previewLimits(c *cobra.Command, p *adminPort, file string, prune bool) erro
 		fmt.Fprintf(&b, "and %d more\n", diff.Omitted)
 	}
 	fmt.Fprintf(&b, "dry run: %d to create, %d to change, %d to delete; nothing was changed\n", diff.Created, diff.Changed, diff.Deleted)
-	return show(c, p.format, answer, b.String())
+	return show(c, p.format, resp.JSON, b.String())
 }
 
 func describeChange(c *admin.Change) string {

@@ -4,44 +4,17 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/adminapi"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/transport/admin"
 )
 
-// override reads the override of a limit for a key in any spelling, or nil, and expects it to stay unchanged. It also returns the
-// key to send, which is a digest for a secret limit.
-func (p *adminPort) override(c *cobra.Command, of *admin.Limit, typed string) (old *admin.Override, key string, err error) {
-	key, digest := typed, digestIn(of, typed)
-	if of.Secret {
-		key = digest
-	}
-	if p.etag == "" { // an older node finds only one spelling
-		for i, o := range of.Overrides {
-			if digestIn(of, o.Key) == digest {
-				old = &of.Overrides[i]
-			}
-		}
-		return old, key, nil
-	}
-	path, err := limitPath(of.Name, key)
-	if err != nil {
-		return nil, "", err
-	}
-	old = new(admin.Override)
-	if _, err = p.read(c.Context(), http.MethodGet, path, nil, old, func() bool { return old.Origin != "" }); refusedWith(err, "not_found") {
-		old, err = nil, nil
-	}
-	p.expectUnchanged(old != nil)
-	return old, key, err
-}
-
-func (e *edit) putOverride(c *cobra.Command, p *adminPort, of *admin.Limit) error {
-	older := p.etag == ""
-	old, key, err := p.override(c, of, e.key)
+func (e *edit) putOverride(c *cobra.Command, p *adminPort, of *admin.Limit, read adminapi.Response) error {
+	key := adminapi.KeyToSend(of, e.key)
+	old, unchanged, err := p.Override(c.Context(), of, read, e.key)
 	if err != nil {
 		return err
 	}
@@ -61,15 +34,9 @@ func (e *edit) putOverride(c *cobra.Command, p *adminPort, of *admin.Limit) erro
 	case wanted == limits.Spec{} && old == nil:
 		return errors.New("the override would change nothing: expected --plan, --anchor-day, or a parameter such as --rate")
 	case wanted == limits.Spec{}:
-		return fmt.Errorf("the override would change nothing: delete it with %s", p.command("limits rm "+of.Name+" --key KEY"))
-	case older && wanted.Then != nil && *wanted.Then == "null":
-		wanted.Then = nil
+		return fmt.Errorf("the override would change nothing: delete it with %s", p.Command("limits rm "+of.Name+" --key KEY"))
 	}
-	var now struct {
-		admin.Override
-		editNotes
-	}
-	answer, err := p.put(c, of.Name, key, wanted, &now, func() bool { return now.Origin != "" })
+	now, resp, err := p.PutOverride(c.Context(), of.Name, key, wanted, unchanged)
 	if err != nil {
 		return err
 	}
@@ -81,32 +48,32 @@ func (e *edit) putOverride(c *cobra.Command, p *adminPort, of *admin.Limit) erro
 		warn(c, "--key %s", doubt)
 		said = append(said, limits.Fault{Field: "key", Message: doubt})
 	}
-	p.passOnWarnings(c, now.editNotes, said)
+	p.passOnWarnings(c, now.Warnings, said)
 	if doubt := e.expiryWarning(&now.Override); doubt != "" {
 		warn(c, "%s", doubt)
 	}
-	return show(c, p.format, answer, compare(of.Name+" for "+printable(key), was, describeOverride(&now.Override))+"\n"+now.droppedLines())
+	return show(c, p.format, resp.JSON, compare(of.Name+" for "+printable(key), was, describeOverride(&now.Override))+"\n"+droppedLines(now.Dropped))
 }
 
 // removeTemporary ends the temporary overrides of a key, and leaves its permanent one.
 func removeTemporary(c *cobra.Command, p *adminPort, name, typed string) error {
-	of, _, err := p.limit(c, name)
+	of, read, err := p.Limit(c.Context(), name)
 	if err != nil {
 		return err
 	}
-	old, key, err := p.override(c, &of, typed)
+	key := adminapi.KeyToSend(&of, typed)
+	old, unchanged, err := p.Override(c.Context(), &of, read, typed)
 	switch {
 	case err != nil:
 		return err
 	case old == nil || old.Expires == "":
-		return fmt.Errorf("limit %q has no temporary override for this key: %s shows its overrides", name, p.command("limits get "+name))
+		return fmt.Errorf("limit %q has no temporary override for this key: %s shows its overrides", name, p.Command("limits get "+name))
 	case old.Then == nil:
-		return removeLimit(c, p, name, key)
+		return removeLimit(c, p, name, key, unchanged)
 	}
-	var now admin.Override
-	answer, err := p.put(c, name, key, specOf(&admin.Limit{Terms: following(&old.Terms)}), &now, func() bool { return now.Origin != "" })
+	now, resp, err := p.PutOverride(c.Context(), name, key, specOf(&admin.Limit{Terms: following(&old.Terms)}), unchanged)
 	if err != nil {
 		return err
 	}
-	return show(c, p.format, answer, compare(name+" for "+printable(key), describeOverride(old), describeOverride(&now))+"\n")
+	return show(c, p.format, resp.JSON, compare(name+" for "+printable(key), describeOverride(old), describeOverride(&now.Override))+"\n")
 }

@@ -5,12 +5,12 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/adminapi"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/transport/admin"
 )
@@ -68,20 +68,20 @@ func comparePlan(limit, name string, was, is *admin.Limit) string {
 }
 
 func checkPlanName(name string) error {
-	if err := setName(&name, name); err != nil {
+	if err := adminapi.CheckName(name); err != nil {
 		return fmt.Errorf("--plan: %w", err)
 	}
 	return nil
 }
 
 // putPlan creates or updates one plan.
-func (e *edit) putPlan(c *cobra.Command, p *adminPort, old *admin.Limit) error {
+func (e *edit) putPlan(c *cobra.Command, p *adminPort, old *admin.Limit, unchanged adminapi.Condition) error {
 	name := *e.values.Plan
 	wanted, err := e.edited(&admin.Limit{Terms: *planTerms(old, name)})
 	if err != nil {
 		return err
 	}
-	if err := p.replacePlan(c, old, name, &wanted); err != nil {
+	if err := p.replacePlan(c, old, name, &wanted, unchanged); err != nil {
 		return err
 	}
 	for other := range old.Plans {
@@ -95,28 +95,27 @@ func (e *edit) putPlan(c *cobra.Command, p *adminPort, old *admin.Limit) error {
 func removePlan(c *cobra.Command, p *adminPort, limit, name string) error {
 	if c.Flags().Changed("key") {
 		return fmt.Errorf("--plan and --key are mutually exclusive: to remove the plan from a key, use %s",
-			p.command("limits set NAME --key KEY --unset plan"))
+			p.Command("limits set NAME --key KEY --unset plan"))
 	}
 	if err := checkPlanName(name); err != nil {
 		return err
 	}
-	old, _, err := p.limit(c, limit)
+	old, read, err := p.Limit(c.Context(), limit)
 	if err != nil {
 		return err
 	}
-	p.expectUnchanged(true)
 	if _, ok := old.Plans[name]; !ok {
-		return fmt.Errorf("limit %q has no plan %q: %s shows its plans", limit, name, p.command("limits get "+limit))
+		return fmt.Errorf("limit %q has no plan %q: %s shows its plans", limit, name, p.Command("limits get "+limit))
 	}
 	if len(old.Plans) == 1 && old.PlanFrom != "" {
 		return fmt.Errorf("%q is the last plan, and plan_from needs one: remove both with %s",
-			name, p.command("limits set "+limit+" --unset plans,plan-from"))
+			name, p.Command("limits set "+limit+" --unset plans,plan-from"))
 	}
-	return p.replacePlan(c, &old, name, nil)
+	return p.replacePlan(c, &old, name, nil, read.Unchanged())
 }
 
 // replacePlan writes a limit back with one plan replaced, or deleted if plan is nil, and prints the change.
-func (p *adminPort) replacePlan(c *cobra.Command, old *admin.Limit, name string, plan *limits.Spec) error {
+func (p *adminPort) replacePlan(c *cobra.Command, old *admin.Limit, name string, plan *limits.Spec, unchanged adminapi.Condition) error {
 	plans := map[string]limits.Spec{}
 	for other := range old.Plans {
 		plans[other] = specOf(&admin.Limit{Terms: *planTerms(old, other)})
@@ -130,13 +129,12 @@ func (p *adminPort) replacePlan(c *cobra.Command, old *admin.Limit, name string,
 	if len(plans) > 0 {
 		wanted.Plans = new(limits.FormatPlans(plans))
 	}
-	var now admin.Limit
-	answer, err := p.put(c, old.Name, "", wanted, &now, func() bool { return now.Origin != "" })
+	now, resp, err := p.PutLimit(c.Context(), old.Name, wanted, unchanged)
 	if err != nil {
 		return err
 	}
-	warnOfFields(c, editWarnings(old, &now))
-	return show(c, p.format, answer, comparePlan(old.Name, name, old, &now)+"\n")
+	warnOfFields(c, editWarnings(old, &now.Limit))
+	return show(c, p.format, resp.JSON, comparePlan(old.Name, name, old, &now.Limit)+"\n")
 }
 
 // completePlans makes shells offer the plans of the limit in the first argument for --plan.
@@ -144,11 +142,11 @@ func completePlans(c *cobra.Command) {
 	// This fails only if the flag does not exist, or has values already.
 	_ = c.RegisterFlagCompletionFunc("plan", func(c *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 		var l admin.Limit
-		if a := adminAddress(); len(args) == 1 && limits.ValidName(args[0]) && a.resolve(c) == nil {
+		if api, err := clientFor(c, adminapi.Admin); err == nil && len(args) == 1 {
 			ctx, cancel := context.WithTimeout(c.Context(), completionTimeout)
 			defer cancel()
 			// A shell cannot show an error, so it offers nothing.
-			_, _ = a.read(ctx, http.MethodGet, limitsPath+"/"+args[0], nil, &l, func() bool { return true })
+			l, _, _ = api.Limit(ctx, args[0])
 		}
 		return planNames(&l), cobra.ShellCompDirectiveNoFileComp
 	})

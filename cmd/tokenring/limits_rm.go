@@ -3,10 +3,10 @@ package main
 import (
 	"errors"
 	"fmt"
-	"net/http"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/adminapi"
 	"github.com/tokenring/tokenring/node/limits"
 )
 
@@ -38,11 +38,11 @@ usage.`,
 		case temporary && key == "":
 			return errors.New("--temporary applies to an override: add --key")
 		case c.Flags().Changed("plan"):
-			return p.editing(c, func() error { return removePlan(c, p, args[0], plan) })
+			return adminapi.RetryConflicts(c.Context(), func() error { return removePlan(c, p, args[0], plan) })
 		case temporary:
-			return p.editing(c, func() error { return removeTemporary(c, p, args[0], key) })
+			return adminapi.RetryConflicts(c.Context(), func() error { return removeTemporary(c, p, args[0], key) })
 		}
-		return removeLimit(c, p, args[0], key)
+		return removeLimit(c, p, args[0], key, nil)
 	})
 	c.Flags().StringVar(&key, "key", "", "delete only the override for this `key`")
 	c.Flags().StringVar(&plan, "plan", "", "delete only the plan with this `name`")
@@ -52,33 +52,22 @@ usage.`,
 	return c
 }
 
-func removeLimit(c *cobra.Command, p *adminPort, name, key string) error {
+func removeLimit(c *cobra.Command, p *adminPort, name, key string, condition adminapi.Condition) error {
 	if c.Flags().Changed("key") && key == "" {
 		// Otherwise an empty variable in a script would delete the whole limit.
 		return fmt.Errorf("--key is empty: expected the key of an override, or no --key to delete all of %s", name)
 	}
-	path, err := limitPath(name, key)
+	body, resp, err := p.DeleteLimit(c.Context(), name, key, condition)
 	if err != nil {
-		return err
-	}
-	var body struct {
-		Key     string
-		Deleted bool
-		editNotes
-	}
-	answer, err := p.readGuarded(c, http.MethodDelete, path, nil, &body, func() bool { return body.Deleted })
-	if refused, ok := errors.AsType[*refusedError](err); ok && refused.code == "not_found" && refused.reason == "" {
-		return fmt.Errorf("%w: %s shows its overrides", err, p.command("limits get "+name))
-	} else if err != nil {
 		return err
 	}
 	text := name + " is deleted: checks that name it get an error from now on\n"
 	switch {
 	case key != "":
 		text = fmt.Sprintf("%s for %s is deleted: %s shows what applies now\n",
-			name, shownKey(key, body.Key), p.command("limits get "+name))
+			name, shownKey(key, body.Key), p.Command("limits get "+name))
 	case name == limits.DefaultName:
-		text = "default has its built-in rate and burst again: see " + p.command("limits get default") + "\n"
+		text = "default has its built-in rate and burst again: see " + p.Command("limits get default") + "\n"
 	}
-	return show(c, p.format, answer, text+body.droppedLines())
+	return show(c, p.format, resp.JSON, text+droppedLines(body.Dropped))
 }

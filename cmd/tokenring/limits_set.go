@@ -4,13 +4,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/adminapi"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/transport/admin"
 )
@@ -91,40 +91,35 @@ func (e *edit) run(c *cobra.Command, p *adminPort, name string) error {
 	if err := e.resolveExpiry(time.Now()); err != nil {
 		return err
 	}
-	return p.editing(c, func() error { return e.attempt(c, p, name) })
+	return adminapi.RetryConflicts(c.Context(), func() error { return e.attempt(c, p, name) })
 }
 
 func (e *edit) attempt(c *cobra.Command, p *adminPort, name string) error {
-	old, _, err := p.limit(c, name)
-	isNew := refusedWith(err, "unknown_limit") && e.scope == limits.InLimit
-	p.expectUnchanged(!isNew)
+	old, read, err := p.Limit(c.Context(), name)
+	isNew := adminapi.HasCode(err, "unknown_limit") && e.scope == limits.InLimit
 	switch {
 	case err != nil && !isNew:
 		return err
 	case e.key != "":
-		return e.putOverride(c, p, &old)
+		return e.putOverride(c, p, &old, read)
 	case e.scope == limits.InPlan:
-		return e.putPlan(c, p, &old)
+		return e.putPlan(c, p, &old, read.Unchanged())
 	}
 	wanted, err := e.apply(name, &old, isNew)
 	if err != nil {
 		return err
 	}
-	var response struct {
-		admin.Limit
-		editNotes
-	}
-	answer, err := p.put(c, name, "", wanted, &response, func() bool { return response.Origin != "" })
+	result, resp, err := p.PutLimit(c.Context(), name, wanted, read.Unchanged())
 	if err != nil {
 		return e.explainConflict(err, p, &old)
 	}
-	now := response.Limit
+	now := result.Limit
 	said := wanted.Warnings(nil)
 	if !isNew {
 		said = append(said, editWarnings(&old, &now)...)
 	}
 	warnOfFields(c, said)
-	p.passOnWarnings(c, response.editNotes, said)
+	p.passOnWarnings(c, result.Warnings, said)
 	was := &old
 	if isNew {
 		was = nil
@@ -134,9 +129,9 @@ func (e *edit) attempt(c *cobra.Command, p *adminPort, name string) error {
 		text = compare(name, describe(&old), describe(&now))
 	}
 	if kept := keptParts(&old, &now); kept != "" && terms(&old.Terms) != terms(&now.Terms) {
-		text += fmt.Sprintf("\n%s not changed: see %s", kept, p.command("limits get "+name))
+		text += fmt.Sprintf("\n%s not changed: see %s", kept, p.Command("limits get "+name))
 	}
-	return show(c, p.format, answer, text+"\n")
+	return show(c, p.format, resp.JSON, text+"\n")
 }
 
 // explainConflict adds what to do if the node has refused an edit of a limit because of fields that the edit has kept.
@@ -145,16 +140,16 @@ func (e *edit) explainConflict(err error, p *adminPort, old *admin.Limit) error 
 	was, changes := specOf(old), e.changes()
 	for f := range limits.Fields(limits.InLimit) {
 		isKept := f.Kind == "" && f.Of(&was).Given() && !slices.Contains(changes, f.Name)
-		if isKept && rejectsField(err, f.Name) {
+		if isKept && adminapi.RejectsField(err, f.Name) {
 			kept = append(kept, f.Flag())
 		}
 	}
-	if kept == nil || refusedWith(err, "billed_usage") {
+	if kept == nil || adminapi.HasCode(err, "billed_usage") {
 		return err
 	}
 	advice := "remove them with --unset " + strings.Join(kept, ",")
 	if slices.Contains(kept, "plans") {
-		advice += ", or change the limit and its plans together with --plans or " + p.command("limits apply FILE")
+		advice += ", or change the limit and its plans together with --plans or " + p.Command("limits apply FILE")
 	}
 	if slices.Contains(kept, "keep-usage") {
 		advice += ". That ends its usage reports: to allow all requests for a while and keep counting, use --shadow"
@@ -251,34 +246,6 @@ func burstIsDefault(t *admin.Terms) bool {
 	tokens, _, err := limits.ParseRate(t.Rate)
 	equalsRate := err == nil && t.Burst != nil && tokens == *t.Burst
 	return t.Origin == limits.FromNobody || t.Burst == nil || equalsRate
-}
-
-// put sends a limit, or the override for a key, in the format of the limits file. It decodes the answer,
-// which has the result, into now.
-func (p *adminPort) put(c *cobra.Command, name, key string, wanted limits.Spec, now any, filled func() bool) ([]byte, error) {
-	path, err := limitPath(name, key)
-	if err != nil {
-		return nil, err
-	}
-	body, err := json.Marshal(wanted)
-	if err != nil {
-		return nil, fmt.Errorf("encode limit: %w", err)
-	}
-	p.expectKnownFields()
-	answer, err := p.readGuarded(c, http.MethodPut, path, body, now, filled)
-	return answer, p.explainOldNode(err)
-}
-
-// explainOldNode rewords the refusal of a field. Except inside --plans, this command sends only valid ones, so the node
-// is older than it.
-func (p *adminPort) explainOldNode(err error) error {
-	for _, path := range unknownFields(err) {
-		name := path[strings.LastIndex(path, ".")+1:]
-		if !strings.HasPrefix(path, "plans.") && slices.Contains(limits.FieldNames(anyScope), name) {
-			return fmt.Errorf("the node at %s is too old for the field %s, and nothing was changed: upgrade all nodes first", p.addr, name)
-		}
-	}
-	return err
 }
 
 // compare returns a text that says what a limit is and what it was. was is "" if it is new.

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -11,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tokenring/tokenring/transport/admin"
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/adminapi"
 )
 
 func newLimitsSuggest() *cobra.Command {
@@ -41,63 +40,19 @@ To measure before you limit anything, define the limit with --unlimited.`,
 	return c
 }
 
-// A suggestion is the response to GET /v1/limits/{name}/suggest.
-type suggestion struct {
-	Limit    string
-	Kind     string // "" from v0.4.0
-	Enough   bool
-	Complete bool
-	Missing  []admin.Missing
-	Peaks    []peaks
-	Period   *peaks
-	Note     string
-	Caveats  []string
-}
-
-type peaks struct {
-	Per, Note          string
-	From               time.Time
-	Checks, Keys       int
-	SampledKeys        int `json:"sampled_keys"`
-	Exact              bool
-	P50, P90, P99, Max int
-	P999               int `json:"p99_9"`
-	Candidates         []candidate
-}
-
-type candidate struct {
-	Rate, Quota, Window string
-	Burst               int
-	KeysDenied          float64 `json:"keys_denied"`
-	RequestsDenied      float64 `json:"requests_denied"`
-	Own                 bool
-	Unrated             string
-}
-
 func suggestLimit(c *cobra.Command, p *adminPort, args []string) error {
-	if err := checkLimitName(args[0]); err != nil {
-		return err
-	}
 	query := url.Values{}
 	for _, name := range []string{"rate", "burst"} {
 		if f := c.Flag(name); f.Changed {
 			query.Set(name, f.Value.String())
 		}
 	}
-	var s suggestion
-	p.patience = 20 * time.Second // the node waits for a stalled one three times
-	path := limitsPath + "/" + url.PathEscape(args[0]) + "/suggest?" + query.Encode()
-	answer, err := p.read(c.Context(), http.MethodGet, path, nil, &s, func() bool { return len(s.Peaks) > 0 })
-	if lacksRoute(err) {
-		return p.tooOld()
-	} else if err != nil {
+	s, resp, err := p.Suggest(c.Context(), args[0], query)
+	if err != nil {
 		return err
 	}
-	if s.Kind == "" {
-		s.fromOlderNode(p)
-	}
-	text := s.describe()
-	example := s.example()
+	text := describeSuggestion(&s)
+	example := exampleCandidate(&s)
 	if hasTrial := example != nil || s.Kind != "rate"; hasTrial && p.format != formatJSON {
 		advice, err := p.trialAdvice(c, args[0], example)
 		if err != nil {
@@ -105,7 +60,7 @@ func suggestLimit(c *cobra.Command, p *adminPort, args []string) error {
 		}
 		text += advice
 	}
-	if err := show(c, p.format, answer, text); err != nil || s.Complete {
+	if err := show(c, p.format, resp.JSON, text); err != nil || s.Complete {
 		return err
 	}
 	for _, m := range s.Missing {
@@ -115,12 +70,12 @@ func suggestLimit(c *cobra.Command, p *adminPort, args []string) error {
 }
 
 // allPeaks returns those of the units, and those of the limit's own period. The latter replace the unit of the same length.
-func (s *suggestion) allPeaks() []peaks {
+func allPeaks(s *adminapi.Suggestion) []adminapi.Peaks {
 	if s.Period == nil {
 		return s.Peaks
 	}
 	all, own := slices.Clone(s.Peaks), *s.Period
-	same := slices.IndexFunc(all, func(p peaks) bool { return p.Per == own.Per })
+	same := slices.IndexFunc(all, func(p adminapi.Peaks) bool { return p.Per == own.Per })
 	if same < 0 {
 		return append(all, own)
 	}
@@ -129,32 +84,32 @@ func (s *suggestion) allPeaks() []peaks {
 	return all
 }
 
-func (s *suggestion) candidates() (all []candidate) {
-	for _, p := range s.allPeaks() {
+func candidates(s *adminapi.Suggestion) (all []adminapi.Candidate) {
+	for _, p := range allPeaks(s) {
 		all = append(all, p.Candidates...)
 	}
 	return all
 }
 
-// example returns the candidate to try: the user's, or else the first that denies at most 1% of the keys. It may be nil.
-func (s *suggestion) example() *candidate {
-	all := s.candidates()
+// exampleCandidate returns the candidate to try: the user's, or else the first that denies at most 1% of the keys. It may be nil.
+func exampleCandidate(s *adminapi.Suggestion) *adminapi.Candidate {
+	all := candidates(s)
 	if len(all) == 0 {
 		return nil
 	}
-	if own := slices.IndexFunc(all, func(c candidate) bool { return c.Own }); own >= 0 {
+	if own := slices.IndexFunc(all, func(c adminapi.Candidate) bool { return c.Own }); own >= 0 {
 		return &all[own]
 	}
-	if mild := slices.IndexFunc(all, func(c candidate) bool { return c.KeysDenied <= 0.01 }); mild >= 0 {
+	if mild := slices.IndexFunc(all, func(c adminapi.Candidate) bool { return c.KeysDenied <= 0.01 }); mild >= 0 {
 		return &all[mild]
 	}
 	return &all[len(all)-1]
 }
 
-func (s *suggestion) describe() string {
-	text := s.distribution()
+func describeSuggestion(s *adminapi.Suggestion) string {
+	text := peaksTable(s)
 	rates, others := newTable("RATE", "BURST", "KEYS DENIED", "REQUESTS DENIED"), newTable(strings.ToUpper(s.Kind), "KEYS DENIED", "REQUESTS DENIED")
-	for _, c := range s.candidates() {
+	for _, c := range candidates(s) {
 		keys, requests := percentage(c.KeysDenied), percentage(c.RequestsDenied)
 		switch {
 		case c.Unrated != "":
@@ -173,15 +128,15 @@ func (s *suggestion) describe() string {
 			heading = ""
 		}
 	}
-	for _, note := range s.notes() {
+	for _, note := range suggestionNotes(s) {
 		text += printable(note) + "\n"
 	}
 	return text
 }
 
-func (s *suggestion) distribution() string {
+func peaksTable(s *adminapi.Suggestion) string {
 	t := newTable("PEAK PER", "P50", "P90", "P99", "P99.9", "MAX", "KEYS", "CHECKS", "OVER")
-	for _, p := range s.allPeaks() {
+	for _, p := range allPeaks(s) {
 		if p.Checks > 0 {
 			t.row(p.Per, p.P50, p.P90, p.P99, p.P999, p.Max, p.Keys, p.Checks, roughly(time.Since(p.From)))
 		}
@@ -192,9 +147,9 @@ func (s *suggestion) distribution() string {
 	return "The most tokens that each key of " + s.Limit + " requested:\n" + t.String() + "\n"
 }
 
-// notes returns sentences about what the figures lack.
-func (s *suggestion) notes() (all []string) {
-	for _, p := range s.allPeaks() {
+// suggestionNotes returns sentences about what the figures lack.
+func suggestionNotes(s *adminapi.Suggestion) (all []string) {
+	for _, p := range allPeaks(s) {
 		if p.Note != "" && s.Enough {
 			all = append(all, fmt.Sprintf("No candidates per %s, %s.", p.Per, p.Note))
 		}
@@ -206,7 +161,7 @@ func (s *suggestion) notes() (all []string) {
 	if s.Note != "" {
 		all = append(all, fmt.Sprintf("No numbers are proposed for %s, %s.", s.Limit, s.Note))
 	}
-	for _, c := range s.candidates() {
+	for _, c := range candidates(s) {
 		if c.Unrated != "" {
 			all = append(all, fmt.Sprintf("Nothing is predicted for %s, %s.", c.Rate, c.Unrated))
 		}

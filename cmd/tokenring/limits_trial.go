@@ -2,12 +2,12 @@ package main
 
 import (
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/adminapi"
 	"github.com/tokenring/tokenring/input"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/transport/admin"
@@ -16,11 +16,11 @@ import (
 // This file says how to try numbers beside a limit. Shadow mode on the limit itself would lift it.
 
 // trialAdvice returns the text for a candidate, or with nil for numbers that the user has to choose.
-func (p *adminPort) trialAdvice(c *cobra.Command, name string, example *candidate) (string, error) {
+func (p *adminPort) trialAdvice(c *cobra.Command, name string, example *adminapi.Candidate) (string, error) {
 	if strings.HasPrefix(name, "envoy:") {
 		return "To try a value, add an Envoy rule with shadow_mode: true.\n", nil
 	}
-	original, err := p.definition(c, name)
+	original, err := p.Definition(c.Context(), name)
 	if err != nil {
 		return "", err
 	}
@@ -36,19 +36,19 @@ func (p *adminPort) trialAdvice(c *cobra.Command, name string, example *candidat
 	if example == nil {
 		advice = "To try another value in shadow mode, put it into this command, and name both limits in your checks:\n  "
 	}
-	advice += p.command(setCommand(trial)) + "\n"
+	advice += p.Command(setCommand(trial)) + "\n"
 	if original.Plans != nil {
 		advice += "The trial limit has no plans, so it gives every key the same values.\n"
 	}
 	if example == nil && original.Quota != "" {
-		advice += "To see what each key has used of its quota:\n  " + p.command("usage "+name) + "\n"
+		advice += "To see what each key has used of its quota:\n  " + p.Command("usage "+name) + "\n"
 	}
 	return advice, nil
 }
 
 // trialOf returns a limit in shadow mode, without a name, that counts and shows the same keys as the original. It has the
 // parameters of the example, or with nil those of the original.
-func trialOf(original *admin.Limit, example *candidate) *admin.Limit {
+func trialOf(original *admin.Limit, example *adminapi.Candidate) *admin.Limit {
 	trial := &admin.Limit{Terms: original.Terms, Identify: original.Identify, Secret: original.Secret, Shadow: true}
 	switch {
 	case example == nil:
@@ -66,7 +66,7 @@ func trialOf(original *admin.Limit, example *candidate) *admin.Limit {
 func (p *adminPort) trialName(c *cobra.Command, original string, trial *admin.Limit) (string, error) {
 	for n := 1; ; n++ {
 		name := numberedTrial(original, n)
-		existing, err := p.definition(c, name)
+		existing, err := p.Definition(c.Context(), name)
 		if err != nil || existing == nil || replaces(trial, existing) {
 			return name, err
 		}
@@ -110,14 +110,4 @@ func setCommand(l *admin.Limit) string {
 		}
 	}
 	return strings.Join(words, " ")
-}
-
-// definition returns a limit without its overrides, of which it may have a million. It is nil if the limit is not defined.
-func (p *adminPort) definition(c *cobra.Command, name string) (*admin.Limit, error) {
-	var l admin.Limit
-	_, err := p.read(c.Context(), http.MethodGet, limitsPath+"/"+name+"?most=0", nil, &l, func() bool { return l.Name != "" })
-	if refusedWith(err, "unknown_limit") {
-		return nil, nil
-	}
-	return &l, err
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/adminapi"
 	"github.com/tokenring/tokenring/test/support/golden"
 )
 
@@ -106,11 +107,11 @@ func TestDescriptionOfKeys(t *testing.T) {
 		`"reset_after_ms":60000,"locked_for_ms":1500,"used":1`: "locked out, unlocks in 1.5s, 1 of 2 used, full in 1m0s",
 		`"reset_after_ms":7200000,"locked_for_ms":7200000`:     "locked out, unlocks at 1970-01-01 02:00:00 UTC",
 	} {
-		var k keyState
+		var k adminapi.KeyState
 		err := json.Unmarshal([]byte(`{"allowed":true,"burst":2,`+members+"}"), &k)
 		if err != nil {
 			t.Fatal(err)
 		}
-		expectText(t, members, k.describe(false, time.Unix(0, 0).UTC()), want)
+		expectText(t, members, describeKey(&k, false, time.Unix(0, 0).UTC()), want)
 	}
 }

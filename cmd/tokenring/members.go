@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"net/http"
 	"slices"
 	"sort"
 	"strings"
@@ -24,13 +23,12 @@ func newMembers() *cobra.Command {
 }
 
 func listMembers(c *cobra.Command, p *adminPort, _ []string) error {
-	var body admin.MemberList
-	answer, err := p.read(c.Context(), http.MethodGet, "/v1/members?links=all", nil, &body, func() bool { return body.Members != nil })
+	body, resp, err := p.Members(c.Context())
 	if err != nil {
 		return err
 	}
 	if p.format == formatText && !hasVersions(body.Members) {
-		p.addVersionsOfOlderNode(c.Context(), body.Members)
+		p.AddVersionsOfOlderNode(c.Context(), body.Members)
 	}
 	// Members that are not active come last: of a long list, the terminal shows the end.
 	sort.SliceStable(body.Members, func(i, j int) bool { return body.Members[i].State == "active" && body.Members[j].State != "active" })
@@ -51,7 +49,7 @@ func listMembers(c *cobra.Command, p *adminPort, _ []string) error {
 	if hasVersions(body.Members) {
 		t.addColumn("VERSION", versions)
 	}
-	return show(c, p.format, answer, t.String()+linkTable(body.BrokenLinks)+slowTable(body.SlowMembers))
+	return show(c, p.format, resp.JSON, t.String()+linkTable(body.BrokenLinks)+slowTable(body.SlowMembers))
 }
 
 func hasVersions(all []admin.Member) bool {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 
@@ -47,19 +46,18 @@ are the fields "zones" and "without_zone_copy".`,
 }
 
 func showRing(c *cobra.Command, p *adminPort, each bool) error {
-	var ring admin.RingView
-	answer, err := p.read(c.Context(), http.MethodGet, "/v1/ring", nil, &ring, func() bool { return ring.Partitions != nil })
+	ring, resp, err := p.Ring(c.Context())
 	if err != nil {
 		return err
 	}
 	if each || p.format == formatJSON {
-		return show(c, p.format, answer, listPartitions(&ring))
+		return show(c, p.format, resp.JSON, listPartitions(&ring))
 	}
 	unprotected, err := countUnprotected(c.Context(), p, &ring)
 	if err != nil {
 		return err
 	}
-	return show(c, p.format, answer, summarize(&ring, unprotected))
+	return show(c, p.format, resp.JSON, summarize(&ring, unprotected))
 }
 
 // countUnprotected returns by id how many partitions of a node have no replica in another zone. Only their owner knows
@@ -68,8 +66,8 @@ func countUnprotected(ctx context.Context, p *adminPort, r *admin.RingView) (map
 	if len(r.Zones) == 0 || len(r.Partitions) == 0 {
 		return nil, nil
 	}
-	var overview admin.Overview
-	if _, err := p.read(ctx, http.MethodGet, "/v1/overview", nil, &overview, func() bool { return overview.Nodes != nil }); err != nil {
+	overview, _, err := p.Overview(ctx)
+	if err != nil {
 		return nil, err
 	}
 	counts := map[string]int{}

@@ -3,12 +3,11 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"net/http"
-	"net/url"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/adminapi"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/transport/admin"
 )
@@ -29,7 +28,7 @@ With many keys or checks, these counts are estimates.`,
 		Args:              exactArguments,
 		ValidArgsFunction: offerLimit,
 	}, func(c *cobra.Command, p *adminPort, args []string) error {
-		if err := checkLimitName(args[0]); err != nil {
+		if err := adminapi.CheckLimitName(args[0]); err != nil {
 			return err
 		}
 		if by == "checks" {
@@ -42,17 +41,8 @@ With many keys or checks, these counts are estimates.`,
 }
 
 func listBusiest(c *cobra.Command, p *adminPort, limit string) error {
-	var top struct {
-		Keys []struct {
-			Key    string
-			Checks int
-		}
-		Missing []admin.Missing
-	}
-	answer, err := p.read(c.Context(), http.MethodGet, "/v1/top?by=checks&limit="+url.QueryEscape(limit), nil, &top, func() bool { return top.Keys != nil })
-	if refusedWith(err, "invalid_argument") { // older nodes know only the parameter limit
-		return p.tooOld()
-	} else if err != nil {
+	top, resp, err := p.TopChecked(c.Context(), limit)
+	if err != nil {
 		return err
 	}
 	t, text := newTable("KEY", "CHECKS"), limit+" has had no checks in the last five minutes.\n"
@@ -63,16 +53,15 @@ func listBusiest(c *cobra.Command, p *adminPort, limit string) error {
 	for _, m := range top.Missing {
 		text += fmt.Sprintf("Checks on %s are missing: %s.\n", m.Node, printable(m.Why))
 	}
-	return show(c, p.format, answer, text)
+	return show(c, p.format, resp.JSON, text)
 }
 
 func listTop(c *cobra.Command, p *adminPort, limit string) error {
-	var top admin.Top
-	answer, err := p.read(c.Context(), http.MethodGet, "/v1/top?limit="+url.QueryEscape(limit), nil, &top, func() bool { return top.Keys != nil })
+	top, resp, err := p.TopDenied(c.Context(), limit)
 	if err != nil {
 		return err
 	}
-	return show(c, p.format, answer, describeTop(&top))
+	return show(c, p.format, resp.JSON, describeTop(&top))
 }
 
 func describeTop(top *admin.Top) string {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"net/url"
 	"os"
 	"slices"
@@ -63,7 +62,7 @@ there is one. JSON has the exact keys.`,
 		if strings.HasPrefix(only.limit, "envoy:") {
 			return fmt.Errorf("%q is a rule for Envoy, which has no usage report: expected a limit with a quota", only.limit)
 		}
-		end, err := p.keepAlive()
+		end, err := p.KeepAlive()
 		if err != nil {
 			return err
 		}
@@ -151,18 +150,7 @@ func (e *export) fetch(ctx context.Context, cursor string) error {
 	if e.key != "" {
 		query.Set("key", e.key)
 	}
-	status, answer, err := e.port.ask(ctx, http.MethodGet, "/v1/usage/"+e.limit+"?"+query.Encode(), nil)
-	if err != nil {
-		return err
-	}
-	if status != http.StatusOK || e.page.Parse(answer) != nil || !isUsagePage(&e.page) {
-		err := e.port.refusal(status, answer)
-		switch {
-		case refusedWith(err, "not_found"):
-			return fmt.Errorf("%s has no usage reports: upgrade the node, or name the admin port of a newer one with --admin", e.port.addr)
-		case slices.Contains(unknownFields(err), "key"):
-			return e.port.tooOld()
-		}
+	if err := e.port.Usage(ctx, e.limit, query, &e.page); err != nil {
 		return err
 	}
 	if e.page.CountedSince.After(e.countedSince) {
@@ -182,12 +170,6 @@ func (e *export) fetch(ctx context.Context, cursor string) error {
 		}
 	}
 	return nil
-}
-
-// isUsagePage reports whether a parsed response has the members of a report. Another server's JSON may parse too.
-func isUsagePage(p *admin.UsagePage) bool {
-	hasStatus := p.Complete || p.Incomplete != nil
-	return p.Usage != nil && hasStatus
 }
 
 // printGaps lists the times in which checks may be missing. A complete report can have some.
@@ -233,8 +215,8 @@ type progressLine struct {
 }
 
 func progressOn(w io.Writer) progressLine {
-	if f, ok := w.(*os.File); ok && isTerminal(f) {
-		return progressLine{terminal: f}
+	if writesToTerminal(w) {
+		return progressLine{terminal: w}
 	}
 	return progressLine{}
 }

@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/adminapi"
 	"github.com/tokenring/tokenring/node/usage"
 	"github.com/tokenring/tokenring/test/support/testseed"
 	"github.com/tokenring/tokenring/transport/admin"
@@ -190,8 +191,8 @@ func TestUsageFailsIfItCannotPrint(t *testing.T) {
 func TestUsageProgress(t *testing.T) {
 	first := usagePage("1", nil, "a", "b")
 	first.Progress = 0.25
-	port := &adminPort{format: formatCSV, address: adminAddress()}
-	port.addr = serveUsage(t, map[string]admin.UsagePage{"": first, "1": usagePage("", nil, "c")})
+	port := &adminPort{format: formatCSV}
+	port.Client = adminapi.Admin.At(serveUsage(t, map[string]admin.UsagePage{"": first, "1": usagePage("", nil, "c")}))
 	var terminal, out bytes.Buffer
 	e := export{port: port, limit: "api", progress: progressLine{terminal: &terminal}}
 	if err := e.run(t.Context(), &out, io.Discard); err != nil || terminal.String() != "2 keys, 25%\r           \r" || strings.Count(out.String(), "\n") != 4 {

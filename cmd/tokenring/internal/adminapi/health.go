@@ -1,0 +1,114 @@
+package adminapi
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"slices"
+
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/daemon"
+	"github.com/tokenring/tokenring/transport/admin"
+)
+
+// Health calls GET /readyz. The error says why the node is not ready, and the warning what is wrong although it is.
+func (c *Client) Health(ctx context.Context) (warning string, err error) {
+	return readHealth(c.send(ctx, request{path: "/readyz"}))
+}
+
+// readHealth interprets the result of a request for /readyz.
+func readHealth(resp Response, err error) (warning string, _ error) {
+	var body struct{ Reason, Warning string }
+	_ = json.Unmarshal(resp.JSON, &body) // other answers, such as that of a proxy, are printed below as they are
+	switch {
+	case err != nil:
+		return "", err
+	case resp.status == http.StatusOK:
+		return body.Warning, nil
+	case len(resp.JSON) == 0:
+		return "", errors.New("not ready: " + http.StatusText(resp.status))
+	case body.Reason != "":
+		return "", errors.New("not ready: " + body.Reason)
+	}
+	return "", fmt.Errorf("not ready: %.200s", resp.JSON)
+}
+
+// OwnHealth is Health for the node on this host.
+func OwnHealth(ctx context.Context) (warning string, err error) {
+	addr := ownNode(ctx, os.Environ())
+	warning, err = readHealth(ownReadyz(ctx, addr))
+	isGuess := addr == HTTP.Default && os.Getenv(HTTP.Variable) == ""
+	if !isGuess || !errors.Is(err, errNothingListens) {
+		return warning, err
+	}
+	// A settings file may have moved the HTTP port, or bound it to another address.
+	view, found := ownRing(ctx)
+	switch {
+	case !found:
+		return "", err
+	case !view.Ready:
+		return "", errors.New("not ready: " + view.NotReady)
+	}
+	return view.Warning, nil
+}
+
+// ownRing asks the admin port on this host.
+func ownRing(ctx context.Context) (view admin.RingView, found bool) {
+	addr, err := Admin.ImpliedAddr()
+	c := &Client{Addr: addr, port: Admin, own: ownPlain}
+	if err != nil || !c.local() {
+		return view, false
+	}
+	view, _, err = call(ctx, c, request{path: "/v1/ring"}, func(r *admin.RingView) bool { return r.Node != "" })
+	return view, err == nil
+}
+
+// ownNode returns the HTTP address of the node that runs with the same variables as this command, as it does for
+// the health check of a container.
+func ownNode(ctx context.Context, environ []string) string {
+	candidates := daemon.OwnAddresses(environ, HTTP.Default)
+	if len(candidates) > 1 {
+		if at := slices.IndexFunc(candidates, func(addr string) bool { return isNode(ctx, addr) }); at >= 0 {
+			return candidates[at]
+		}
+	}
+	return candidates[0]
+}
+
+// isNode reports whether a node responds at an address, and not another program that PORT is meant for.
+func isNode(ctx context.Context, addr string) bool {
+	resp, err := ownReadyz(ctx, addr)
+	var body struct{ Status string }
+	return err == nil && json.Unmarshal(resp.JSON, &body) == nil && (body.Status == "ready" || body.Status == "not ready")
+}
+
+// An ownScheme is a way to call a node on loopback. Its certificate need not name that address, so it is not verified, and no
+// token is sent.
+type ownScheme string
+
+const (
+	ownPlain ownScheme = "http"
+	ownTLS   ownScheme = "https"
+)
+
+// ownReadyz calls GET /readyz on a node whose settings are unknown. On loopback it tries plain text, and then TLS.
+func ownReadyz(ctx context.Context, addr string) (resp Response, err error) {
+	c := HTTP.At(addr)
+	if !c.local() {
+		return c.send(ctx, request{path: "/readyz"})
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	c.own = ownPlain
+	resp, err = c.send(ctx, request{path: "/readyz?probe"}) // a node with TLS does not count this one as a failure
+	if err == nil && resp.status != http.StatusBadRequest { // with 400, proxies ask for TLS
+		return resp, nil
+	}
+	c.own = ownTLS
+	if resp, err := c.send(ctx, request{path: "/readyz"}); err == nil {
+		return resp, nil
+	}
+	return resp, err
+}
