@@ -25,7 +25,7 @@ type bench struct {
 	addrs    addresses
 	protocol string
 	limit    string
-	prefix   string // of all keys
+	prefix   string // prepended to every key
 	keys     int
 	spread   string
 	callers  int
@@ -40,7 +40,7 @@ type bench struct {
 const (
 	mostCallers = 10_000
 	mostKeys    = 10_000_000
-	mostBatch   = 1000 // checks, which is the limit of the API
+	mostBatch   = 1000 // checks per request; the API accepts no more
 )
 
 func newBench() *cobra.Command {
@@ -165,8 +165,8 @@ func (b *bench) run(ctx context.Context, stdout io.Writer) error {
 	return nil
 }
 
-// tryOnce sends one check before the measurement. If it fails, the error explains the cause, as that of the
-// command check does. Its key is none of the measured ones, which would lack a token that no result counts.
+// tryOnce sends one check before the measurement, so that a wrong address or token gets the same helpful error as in
+// tokenring check. It uses a separate key, so that the measured keys lose no token.
 func (b *bench) tryOnce(ctx context.Context, open func(int) (loadgen.Asker, error)) error {
 	a, key := adminapi.HTTP.At(b.addrs[0]), b.prefix+"probe"
 	if b.protocol == protocolHTTP {
@@ -188,8 +188,8 @@ func (b *bench) tryOnce(ctx context.Context, open func(int) (loadgen.Asker, erro
 	return err
 }
 
-// open returns a function that creates the asker of a caller, and one that closes the connections of all
-// askers.
+// open returns a function that creates the client for each concurrent caller, and one that closes the connections of all
+// those clients.
 func (b *bench) open(ctx context.Context) (func(int) (loadgen.Asker, error), func(), error) {
 	settings, err := adminapi.HTTP.At(b.addrs[0]).TLS()
 	if err != nil {

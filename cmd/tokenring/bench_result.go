@@ -24,7 +24,7 @@ type benchResult struct {
 	Offered *benchSchedule `json:"offered,omitempty"`
 }
 
-// A benchSchedule says how well an open loop has kept its schedule.
+// A benchSchedule says how closely a run with --rate has kept to its schedule.
 type benchSchedule struct {
 	Rate   float64   `json:"checks_per_second"`
 	Missed int64     `json:"missed"`

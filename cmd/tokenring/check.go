@@ -172,7 +172,8 @@ func validateMode(c *cobra.Command, r *adminapi.CheckRequest) error {
 	return nil
 }
 
-// check makes a check, prints the answer and reports whether the check was allowed, or the pause taken.
+// check sends a check and prints the result. It reports whether the check was allowed, or with --pause whether the pause
+// was accepted.
 func check(c *cobra.Command, request adminapi.CheckRequest, wait waitFlag, format string) (bool, error) {
 	api, err := clientFor(c, adminapi.HTTP)
 	if err != nil {
@@ -190,7 +191,8 @@ func check(c *cobra.Command, request adminapi.CheckRequest, wait waitFlag, forma
 		a = longestPaused(a)
 		a.Allowed = new(a.PausedFor > 0 || a.Degraded)
 	}
-	// Scripts read the output of checks without the newer flags, and a further line with "allowed" would mislead them.
+	// Without --costs, --plan and --anchor-day, the output keeps its original form: scripts search it for "allowed", and a
+	// line for each limit would mislead them.
 	asked := request.Costs != nil || request.Given()
 	text := checkLine(a, &request, asked)
 	if a.Lease != "" && !request.Charge {
@@ -203,7 +205,7 @@ func check(c *cobra.Command, request adminapi.CheckRequest, wait waitFlag, forma
 	return *a.Allowed, show(c, format, resp.JSON, text+"\n")
 }
 
-// longestPaused returns the answer with the limit and the node of its longest pause, if it has several limits.
+// longestPaused returns the result of a multi-limit check with the limit, plan, node and duration of its longest pause.
 func longestPaused(a adminapi.CheckResult) adminapi.CheckResult {
 	for _, r := range a.Results {
 		if r.PausedFor > 0 && r.PausedFor >= a.PausedFor {
@@ -213,12 +215,12 @@ func longestPaused(a adminapi.CheckResult) adminapi.CheckResult {
 	return a
 }
 
-// checkLine returns the answer as one line for people.
+// checkLine returns the result as one line of text.
 func checkLine(a adminapi.CheckResult, request *adminapi.CheckRequest, withUsed bool) string {
 	return fmt.Sprintf("%s (limit %s%s, node %s)", outcome(a, request, withUsed), a.Limit, planNote(a), a.Node)
 }
 
-// itemized returns a further line for each of several limits.
+// itemized returns one line for each limit of a multi-limit check.
 func itemized(a adminapi.CheckResult, request *adminapi.CheckRequest) (lines string) {
 	for _, r := range a.Results {
 		outcome := outcome(r, request, true)
@@ -238,7 +240,7 @@ func planNote(a adminapi.CheckResult) string {
 	return ", plan " + printable(a.Plan)
 }
 
-// outcome returns the verdict and the numbers.
+// outcome says whether the check was allowed, denied, charged or paused, and what the key has left.
 func outcome(a adminapi.CheckResult, request *adminapi.CheckRequest, withUsed bool) string {
 	verdict, charged := "denied", request.Charge
 	switch {
@@ -280,8 +282,8 @@ func outcome(a adminapi.CheckResult, request *adminapi.CheckRequest, withUsed bo
 	return verdict + ", " + figures(a, withUsed)
 }
 
-// figures says how many tokens are left, and when there will be more. It adds the usage of a quota if withUsed is set,
-// if a plan applied, or if the usage does not follow from what is left.
+// figures says how many tokens are left, and when there will be more. It adds the usage of a quota if withUsed is set, if
+// a plan applied, or if the usage exceeds the quota.
 func figures(a adminapi.CheckResult, withUsed bool) string {
 	var line string
 	switch {

@@ -65,7 +65,7 @@ func (w *waitFlag) validate(r *adminapi.CheckRequest) error {
 	return nil
 }
 
-// misplaced returns an error for --wait 30s, which would wait without a bound and for the key 30s.
+// misplaced returns an error for "--wait 30s" without "=", which would wait indefinitely and take 30s for the key.
 func (w *waitFlag) misplaced(c *cobra.Command, args []string) error {
 	if dash := c.ArgsLenAtDash(); dash >= 0 {
 		args = args[:dash]
@@ -80,7 +80,7 @@ func (w *waitFlag) misplaced(c *cobra.Command, args []string) error {
 	return fmt.Errorf("unexpected argument %[1]q: expected --wait=%[1]s, or -- before a limit or key with this name", args[at])
 }
 
-// check is Client.Check, and waits if the flag says so. The Wait of an allowed answer is then the whole time waited.
+// check sends a check, and with --wait sleeps until it is allowed. The result's Wait is then the total time waited.
 func (w *waitFlag) check(ctx context.Context, api *adminapi.Client, request adminapi.CheckRequest) (adminapi.CheckResult, adminapi.Response, error) {
 	if w.given && request.DryRun {
 		request.MaxWait = cmp.Or(w.longest, bucket.LongestWait).Milliseconds()
@@ -103,8 +103,8 @@ func (w *waitFlag) check(ctx context.Context, api *adminapi.Client, request admi
 	return port.last, port.resp, nil
 }
 
-// An httpDecider sends the checks of a waiting Go client to the HTTP port of a node, so that the command waits by the
-// same rules. It keeps the last answer or error.
+// An httpDecider lets the Go client send its checks over HTTP, so that --wait can reuse that client's waiting logic. It
+// records the last result or error.
 type httpDecider struct {
 	api     *adminapi.Client
 	request adminapi.CheckRequest

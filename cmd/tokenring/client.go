@@ -38,8 +38,8 @@ type adminPort struct {
 	toTerminal bool // the output is shown, and not read by a program
 }
 
-// newAdminCommand completes a command that asks the admin port of a node: it adds the flags, and do as what
-// the command does.
+// newAdminCommand adds --admin and --output to c, and makes c run do with a client for the admin port. formats are the
+// output formats beyond text and JSON.
 func newAdminCommand(c *cobra.Command, do func(*cobra.Command, *adminPort, []string) error, formats ...string) *cobra.Command {
 	p := &adminPort{}
 	addAddressFlag(c, adminapi.Admin)
@@ -65,7 +65,7 @@ func newAdminCommand(c *cobra.Command, do func(*cobra.Command, *adminPort, []str
 	return c
 }
 
-// show prints the JSON of an answer if that is the format, and otherwise the text.
+// show prints the JSON in answer if the format is JSON, and otherwise the text.
 func show(c *cobra.Command, format string, answer []byte, text string) error {
 	if format == formatJSON {
 		text = string(escapeControls(answer)) + "\n"

@@ -109,7 +109,7 @@ func clusterFlagError(c *cobra.Command, err error) error {
 	return flagError(c, err)
 }
 
-// perNode are the flags of serve that have another value for each node, so that cluster sets them.
+// perNode are the flags of serve that differ between nodes. tokenring cluster sets them, so the user must not.
 var perNode = []string{"id", "http", "grpc", "admin", "gossip", "peer", "join", "data"}
 
 func serveFlags() *pflag.FlagSet {
@@ -206,7 +206,7 @@ func spreadRESP(local []localcluster.Node, extra []string) error {
 	return nil
 }
 
-// loopback returns an address of node i, of which node 0 has the port base.
+// loopback returns the loopback address of node i. base is the corresponding port of node 0.
 func loopback(base, i int) string {
 	return net.JoinHostPort("127.0.0.1", strconv.Itoa(base+portStep*i))
 }

@@ -15,7 +15,7 @@ import (
 func addCustomerFlags(c *cobra.Command, u *adminapi.Customer) {
 	c.Flags().Func("plan", "`name` of the key's plan; an override for the key takes precedence", func(name string) error {
 		u.Plan = name
-		if !utf8.ValidString(name) { // JSON would carry another name
+		if !utf8.ValidString(name) { // JSON encoding would replace the invalid bytes
 			return errors.New("expected valid UTF-8")
 		}
 		return nil
@@ -27,7 +27,7 @@ func addCustomerFlags(c *cobra.Command, u *adminapi.Customer) {
 	})
 }
 
-// notePlan warns if no limit has used the plan. To the node, a misspelled plan is no error.
+// notePlan warns if no limit has applied the requested plan, since the node silently ignores a misspelled one.
 func notePlan(c *cobra.Command, plan string, a *adminapi.CheckResult) {
 	applied := func(r adminapi.CheckResult) bool { return r.Plan == plan }
 	if plan != "" && !a.Degraded && !applied(*a) && !slices.ContainsFunc(a.Results, applied) {

@@ -15,13 +15,14 @@ func addDiscardFlag(c *cobra.Command) {
 	c.Flags().Bool(discardFlag, false, "go ahead even if billed usage is lost: overrides --protect-usage, and skips the question on a terminal")
 }
 
-// isOn reports whether a command has a boolean flag, and that is true.
+// isOn reports whether a boolean flag is true. It returns false if the command lacks the flag.
 func isOn(c *cobra.Command, flag string) bool {
 	on, _ := c.Flags().GetBool(flag)
 	return on
 }
 
-// mayAsk reports whether a question is called for, and a person can see and answer it.
+// mayAsk reports whether to prompt before billed usage is erased: the command runs on a terminal, and no flag has settled
+// the question.
 func mayAsk(c *cobra.Command) bool {
 	in, isFile := c.InOrStdin().(*os.File)
 	isInteractive := isFile && isTerminal(in) && writesToTerminal(c.ErrOrStderr())
@@ -29,7 +30,7 @@ func mayAsk(c *cobra.Command) bool {
 	return isInteractive && isUndecided && !isOn(c, "yes") && !isOn(c, "dry-run")
 }
 
-// confirmDiscard shows a refusal, and reports whether the user overrides it.
+// confirmDiscard prints why the node has refused an edit, and reports whether the user agrees to erase the billed usage.
 func confirmDiscard(c *cobra.Command, refusal error) bool {
 	fmt.Fprintf(c.ErrOrStderr(), "%v.\nDiscard all billed usage that this command affects? [y/N] ", refusal)
 	typed := make(chan string, 1)

@@ -7,13 +7,14 @@ import (
 	"github.com/tokenring/tokenring/cmd/tokenring/internal/adminapi"
 )
 
-// A node is ready a moment before its buckets have replicas, so doctor waits for that instead of failing right after a start.
+// A node is ready a moment before its buckets have replicas, so doctor waits for replication instead of failing right
+// after a start.
 const (
 	replicationWait = 10 * time.Second
 	replicationPoll = 250 * time.Millisecond
 )
 
-// awaitReplication calls ask until its diagnosis has another result than that only replication fails, or replicationWait has passed.
+// awaitReplication repeats ask while replication is the only failed check, for at most replicationWait.
 func awaitReplication(ctx context.Context, ask func() (adminapi.Diagnosis, error)) (adminapi.Diagnosis, error) {
 	deadline := time.Now().Add(replicationWait)
 	for {

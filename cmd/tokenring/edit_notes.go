@@ -16,7 +16,8 @@ func droppedLines(dropped []string) (lines string) {
 	return lines
 }
 
-// passOnWarnings prints the warnings in the response to an edit, except those that the command prints by itself.
+// passOnWarnings prints the node's warnings about an edit. It skips those in said, which the command has already printed,
+// and p.warning, which is printed at the end.
 func (p *adminPort) passOnWarnings(c *cobra.Command, warnings []string, said []limits.Fault) {
 	for _, text := range warnings {
 		isSaid := func(w limits.Fault) bool { return text == w.Field+": "+w.Message }

@@ -51,7 +51,7 @@ type eventReader struct {
 	follow bool
 
 	all  adminapi.EventPage // what -o json prints at the end
-	seen map[string]bool    // the messages of the gaps that were printed, and are still being reported
+	seen map[string]bool    // the gaps that were already printed, and that the node still reports
 }
 
 func (r *eventReader) run(c *cobra.Command, p *adminPort, _ []string) error {
@@ -87,7 +87,7 @@ func (r *eventReader) run(c *cobra.Command, p *adminPort, _ []string) error {
 		case r.follow && ctx.Err() != nil:
 		case !r.follow || refused || !query.Has("cursor"):
 			return err
-		default: // the node may be restarting, and the cursor keeps the place
+		default: // the node may be restarting, and the next poll resumes at the cursor
 			r.warnOf(c, []adminapi.EventGap{{Message: err.Error()}})
 		}
 		select {
@@ -120,14 +120,14 @@ func (r *eventReader) print(c *cobra.Command, format string, page *adminapi.Even
 	return nil
 }
 
-// warnOf prints each gap once, for as long as it lasts.
+// warnOf prints a warning for each new gap in the events. With --follow, a gap that ends and recurs counts as new.
 func (r *eventReader) warnOf(c *cobra.Command, gaps []adminapi.EventGap) {
 	seen := r.seen
 	if r.follow {
 		r.seen = map[string]bool{}
 	}
 	for _, gap := range gaps {
-		id := gap.Reason + " " + gap.Node + " " + gap.Limit + " " + gap.Type // the message of a flood changes with each poll
+		id := gap.Reason + " " + gap.Node + " " + gap.Limit + " " + gap.Type // without the message, which can change with each poll
 		if !seen[id] && !r.seen[id] {
 			warn(c, "%s", printable(gap.Message))
 			if !r.follow {

@@ -50,7 +50,7 @@ func describeDenials(e *adminapi.Event) string {
 	if took := e.LastTime.Sub(e.Time).Round(time.Second); took > 0 {
 		text += fmt.Sprint(" in ", took)
 	}
-	if e.Reason == "paused" { // key show prints this too, and there "paused" means that the key is so now
+	if e.Reason == "paused" { // in the output of key show, "paused" must mean that the key is paused now
 		return text + ": pause"
 	}
 	return text + ": " + e.Reason + map[string]string{

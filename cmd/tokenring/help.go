@@ -18,7 +18,7 @@ import (
 	"github.com/tokenring/tokenring/node/limits"
 )
 
-// columns is the width of the narrowest common terminals. All texts for people fit into it.
+// columns is the width of the narrowest common terminals. All texts for people fit within this width.
 const columns = 80
 
 // exitCodes is the annotation that explains the exit codes of a command, if they are not the usual ones.
@@ -44,7 +44,7 @@ func documentVariables(c *cobra.Command, addresses ...string) {
 	c.Annotations[environment] = text[1:]
 }
 
-// readVerbs are the names by which people expect to read something. Each command that has one of them has all.
+// readVerbs are synonyms for reading. A command that is named by one of them has the others as aliases.
 var readVerbs = []string{"get", "show", "list", "ls"}
 
 func otherReadVerbs(name string) []string {
@@ -138,7 +138,7 @@ func printUsage(c *cobra.Command) error {
 	return err
 }
 
-// newGroup completes a command that only has subcommands. Without one, it prints its help.
+// newGroup makes c the parent of the given subcommands. Run without a subcommand, c prints its help.
 func newGroup(c *cobra.Command, commands ...*cobra.Command) *cobra.Command {
 	c.Args = knownCommand
 	c.RunE = func(c *cobra.Command, _ []string) error { return c.Help() }
@@ -147,12 +147,14 @@ func newGroup(c *cobra.Command, commands ...*cobra.Command) *cobra.Command {
 	return c
 }
 
-// isGroup reports whether a command only leads to others. One that calls a node, as gaps does, also works by itself.
+// isGroup reports whether a command only holds subcommands. A parent with --admin, such as gaps, also has an action of its
+// own.
 func isGroup(c *cobra.Command) bool {
 	return c.HasAvailableSubCommands() && c.Flags().Lookup("admin") == nil
 }
 
-// knownCommand checks the arguments of a group. It only gets any if the first one is not a subcommand.
+// knownCommand rejects an unknown subcommand. Cobra passes arguments to a parent command only if the first names no
+// subcommand.
 func knownCommand(c *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
@@ -160,7 +162,7 @@ func knownCommand(c *cobra.Command, args []string) error {
 	return fmt.Errorf("unknown command %q for %q: %s", args[0], c.CommandPath(), suggest(c, c.CommandPath(), "", args[0]))
 }
 
-// suggest returns which command or flag was probably meant by a word, or how to list all.
+// suggest returns a "did you mean" hint for a mistyped command or flag, or else a pointer to --help.
 func suggest(among *cobra.Command, path, dashes, typed string) string {
 	if near := slices.Compact(among.SuggestionsFor(typed)); len(near) > 0 && typed != "" {
 		return "did you mean " + dashes + strings.Join(near, " or "+dashes) + "?"
@@ -201,8 +203,7 @@ func noArguments(c *cobra.Command, args []string) error {
 	return nil
 }
 
-// misplacedValue returns an error if the value of a switch is among the arguments. A switch only takes a
-// value behind =.
+// misplacedValue returns an error for "--flag true" or "--flag false". A boolean flag takes its value only after "=".
 func misplacedValue(flags *pflag.FlagSet, args []string) (err error) {
 	for _, arg := range args {
 		if arg != "true" && arg != "false" {
@@ -320,7 +321,7 @@ func offerLimit(c *cobra.Command, args []string, typed string) ([]string, cobra.
 	return limitNames(c, args, typed)
 }
 
-// completionTimeout is how long a shell waits for the answer of a node after the user has pressed Tab.
+// completionTimeout is how long a shell waits for a node's response after the user has pressed Tab.
 const completionTimeout = 500 * time.Millisecond
 
 // limitNames makes shells offer the names of the limits of a running node.
@@ -331,7 +332,7 @@ func limitNames(c *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCo
 	}
 	ctx, cancel := context.WithTimeout(c.Context(), completionTimeout)
 	defer cancel()
-	// If the node does not answer, the shell offers nothing. It cannot show an error.
+	// If the node does not respond, the shell offers nothing. It cannot show an error.
 	all, _, _ := api.Limits(ctx)
 	var names []string
 	for _, l := range all.Limits {

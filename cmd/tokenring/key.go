@@ -30,7 +30,8 @@ type keyTarget struct {
 	allLimits  bool // only key show has the flag
 }
 
-// newKeyCommand completes a command that takes LIMIT KEY, and then so many more arguments, which do gets.
+// newKeyCommand sets up a command whose arguments are LIMIT KEY, which it stores in t. more is the number of further
+// arguments, which are passed to do.
 func newKeyCommand(c *cobra.Command, t *keyTarget, more int, do func(*cobra.Command, *adminPort, []string) error) *cobra.Command {
 	var flag limitFlag
 	c.Long += "\n\nName the limit before the key or with --limit. For a limit with \"secret: true\",\nKEY is the key or its digest."
@@ -55,7 +56,7 @@ func newKeyCommand(c *cobra.Command, t *keyTarget, more int, do func(*cobra.Comm
 		case more > 0 && len(args) != wantedArgs:
 			err = fmt.Errorf("wrong number of arguments, %d: expected %s", len(args), c.Parent().CommandPath()+" "+c.Use)
 		case len(args) == 1 && !named:
-			err = formError(c, args) // key reset api must not seem to have reset that limit
+			err = formError(c, args) // "key reset api" would otherwise reset the key "api" of the default limit
 		default:
 			t.limit, t.key, err = flag.with(c, args[:len(args)-more])
 		}
@@ -114,7 +115,7 @@ in one of the limits.`,
 	return c
 }
 
-// keyLines returns all that applies to a key, for people.
+// keyLines describes the tokens, override, ban and grant of a key.
 func keyLines(k *adminapi.KeyState, t *keyTarget, who *adminapi.Customer) string {
 	rule := "" // names the override for the key, if there is one
 	if k.Override != "" {
@@ -136,7 +137,7 @@ func keyLines(k *adminapi.KeyState, t *keyTarget, who *adminapi.Customer) string
 	return text
 }
 
-// through names the network of a ban or a grant that is not the key's own.
+// through returns " as part of NETWORK" if a ban or a grant is set on a network that contains the key, and otherwise "".
 func through(k *adminapi.KeyState, y *admin.Layer) string {
 	if y.Key == k.Key {
 		return ""
@@ -158,7 +159,7 @@ func describeKey(k *adminapi.KeyState, withUsed bool, now time.Time) string {
 		return "its usage is unknown"
 	case k.PausedFor > 0:
 		return describePause(k, now)
-	case k.LockedFor > 0: // the response has no tokens, even if the bucket has refilled
+	case k.LockedFor > 0: // the node reports 0 tokens during a lockout, even if the bucket has refilled
 		text := "locked out, unlocks " + when(k.LockedFor, now)
 		if k.Used != nil {
 			text += fmt.Sprintf(", %d of %d used", *k.Used, k.Burst)
@@ -167,7 +168,7 @@ func describeKey(k *adminapi.KeyState, withUsed bool, now time.Time) string {
 			text += ", full " + when(k.ResetAfter, now)
 		}
 		return text
-	case k.Window > 0 && k.ResetAfter > 0: // a "full" window would be one with nothing left
+	case k.Window > 0 && k.ResetAfter > 0: // the usual "full in" would suggest that the window is used up
 		return fmt.Sprintf("%d of %d left, the newest hit expires %s", k.Remaining, k.Burst, when(k.ResetAfter, now))
 	case k.ReservedFor > 0:
 		return fmt.Sprintf("%s, reserved for the next %v", figures(k.CheckResult, withUsed), time.Duration(k.ReservedFor)*time.Millisecond)
@@ -175,7 +176,7 @@ func describeKey(k *adminapi.KeyState, withUsed bool, now time.Time) string {
 	return figures(k.CheckResult, withUsed)
 }
 
-// describePause says when the pause of a key ends. It leaves out the tokens, of which the response has none.
+// describePause says when the pause of a key ends. It leaves out the tokens, since the node reports 0 during a pause.
 func describePause(k *adminapi.KeyState, now time.Time) string {
 	text := "paused, resumes " + when(k.PausedFor, now)
 	if k.Rule != nil && k.Rule.Shadow {

@@ -86,7 +86,8 @@ func originOf(t *admin.Terms) string {
 	return text
 }
 
-// eventKey returns the key by which to look for the events of this state. An IPv6 address also finds those of its network.
+// eventKey returns the key by which to query events: the node's form of it, or an IP address as it was typed. A query for
+// an IPv6 address also finds the events of its network.
 func eventKey(k *adminapi.KeyState, typed string) string {
 	if _, err := netip.ParseAddr(typed); err == nil {
 		return typed
@@ -108,7 +109,8 @@ func (r recentEvents) addTo(state []byte) []byte {
 	return fmt.Appendf(state[:len(state)-1], `,"events":%s,"events_complete":%t}`, events, r.Complete)
 }
 
-// pastLocks rewords events. Scripts search the output of key show for "locked" or "paused" to learn whether a key is so now.
+// pastLocks removes the words "locked" and "paused" from past events, since scripts search the output of key show for them
+// to learn the key's current state.
 var pastLocks = strings.NewReplacer(
 	"locked out until", "began a lockout until", ": locked", ": lockout",
 	"paused until", "began a pause until",

@@ -70,7 +70,7 @@ func addFor(c *cobra.Command, usage string) {
 	complete(c, "for", "1h", "24h", "7d", "30d")
 }
 
-// putLayer sets a ban or a grant with these fields and that of --for.
+// putLayer sets a ban or a grant with these fields and the duration from --for.
 func (p *adminPort) putLayer(c *cobra.Command, t *keyTarget, kind string, fields map[string]string) error {
 	if f := c.Flag("for"); f.Changed {
 		fields["for"] = f.Value.String()

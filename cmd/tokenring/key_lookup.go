@@ -48,7 +48,7 @@ func describeLookup(l *adminapi.KeyLookup, p *adminPort, who *adminapi.Customer)
 	return text
 }
 
-// describeVerdict returns the sentence, and each command on a line of its own, for the node that was asked.
+// describeVerdict returns the node's summary of a key, and the commands that it suggests, with --admin added where needed.
 func describeVerdict(v *adminapi.KeyVerdict, p *adminPort) string {
 	text := printable(v.Summary)
 	if !v.Until.IsZero() {

@@ -17,7 +17,8 @@ func (l *limitFlag) addTo(c *cobra.Command, usage string) {
 	_ = c.RegisterFlagCompletionFunc("limit", limitNames) // fails only if the flag does not exist
 }
 
-// with returns the limit and the key of a command line in either form. The limit is "" if none is given.
+// with returns the limit and the key of a command line that has LIMIT KEY or KEY --limit LIMIT. The limit is "" if none is
+// given.
 func (l *limitFlag) with(c *cobra.Command, args []string) (limit, key string, err error) {
 	given := c.Flags().Changed("limit")
 	switch {

@@ -89,7 +89,8 @@ func getLimits(c *cobra.Command, p *adminPort, args []string) error {
 // limitsFile returns limits as the text of a limits file.
 func limitsFile(all admin.Limits) (string, error) {
 	text, err := encodeYAML(all)
-	// A tree takes far more memory than the text, and there may be a million overrides.
+	// Build a YAML tree only if a character needs escaping: it takes far more memory than the text, and there may be a
+	// million overrides.
 	if err == nil && !bytes.Equal(text, escapeControls(text)) {
 		var tree yaml.Node
 		if err = yaml.Unmarshal(text, &tree); err == nil {
@@ -137,7 +138,7 @@ func limitsTable(all []admin.Limit, source func(*admin.Terms) string) *table {
 	return t
 }
 
-// listDormant returns a table of the limits with dormant overrides, or "" if there is none.
+// listDormant returns a table of the removed limits that have left overrides behind, or "" if there is none.
 func listDormant(p *adminPort, dormant map[string]int) string {
 	if len(dormant) == 0 {
 		return ""
@@ -244,7 +245,8 @@ func terms(t *admin.Terms) string {
 	return fmt.Sprintf("%s, burst %d", rate, burst)
 }
 
-// options returns the other settings of a limit or an override, as a limits file has them. It omits plans.
+// options returns the settings of a limit or an override that terms does not show, as a limits file has them. It omits
+// plans.
 func options(l *admin.Limit) string {
 	var all []string
 	s := specOf(l)
@@ -252,7 +254,7 @@ func options(l *admin.Limit) string {
 	s.Plan = nil
 	s.Then = nil
 	for f := range limits.Fields(anyScope) {
-		if v := f.Of(&s); v.Given() && f.Scope&limits.InPlan == 0 { // terms shows the others
+		if v := f.Of(&s); v.Given() && f.Scope&limits.InPlan == 0 { // the function terms shows the fields that a plan can have
 			all = append(all, f.Name+": "+v.String())
 		}
 	}
@@ -272,8 +274,8 @@ func options(l *admin.Limit) string {
 	return strings.Join(all, ", ")
 }
 
-// describe returns all settings of a limit but its name, plans and overrides. These settings are equal if their texts
-// are.
+// describe returns all settings of a limit but its name, plans and overrides. Callers compare the texts to detect a
+// change.
 func describe(l *admin.Limit) string {
 	if more := options(l); more != "" {
 		return terms(&l.Terms) + ", " + more
@@ -302,8 +304,7 @@ func origin(t *admin.Terms) string {
 	return from
 }
 
-// ago returns a short text for an age. It may be negative, since another machine with its own clock has set
-// the time.
+// ago returns a short text for an age. d may be negative because of clock skew, and then counts as 0.
 func ago(d time.Duration) string {
 	switch {
 	case d < time.Minute:

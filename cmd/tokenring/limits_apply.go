@@ -85,8 +85,7 @@ func applyLimits(c *cobra.Command, p *adminPort, data []byte, set *limits.Set, p
 	return show(c, p.format, resp.JSON, text)
 }
 
-// countMissing returns how many limits are not in a file, plus how many overrides of the other limits are
-// not.
+// countMissing counts the limits that a file lacks, plus the overrides that it lacks for the limits that it has.
 func countMissing(file *limits.Set, all []admin.Limit) int {
 	inFile := map[limits.ID]bool{}
 	for e := range file.Entries() {
@@ -107,7 +106,7 @@ func countMissing(file *limits.Set, all []admin.Limit) int {
 	return n
 }
 
-// readLimits reads a limits file, or standard input if its name is -. The error has all faults of the file.
+// readLimits reads a limits file, or standard input if its name is -. The error lists every mistake in the file.
 func readLimits(c *cobra.Command, file string) (data []byte, set *limits.Set, err error) {
 	if file == "-" {
 		data, err = io.ReadAll(c.InOrStdin())

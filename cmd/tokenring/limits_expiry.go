@@ -13,7 +13,7 @@ import (
 // never is the value of --expires that removes the field.
 const never = "never"
 
-// hasDate matches a text that has a year, and so gets the errors of a time instead of those of a duration.
+// hasDate matches a text with a year. If such a text is invalid, it is reported as a bad time and not as a bad duration.
 var hasDate = regexp.MustCompile(`\d{4}-|\pL \d{4}\b|\d \d{4} \d`)
 
 // resolveExpiry turns a duration in --expires into a time, since nodes store only times. The node validates dates and
@@ -34,8 +34,8 @@ func (e *edit) resolveExpiry(now time.Time) error {
 	return nil
 }
 
-// inherited returns what an edit keeps of an override. Of an expired one that is what follows it, so that a new edit
-// does not revive its ban or boost, unless that is all the edit asks for.
+// inherited returns the terms on which an edit of an override builds. For an expired override, these are the terms that
+// took its place, so that the edit does not revive the expired ones. An edit of only --expires does revive them.
 func (e *edit) inherited(old *admin.Terms) admin.Terms {
 	if !old.Expired || slices.Equal(e.changes(), []string{"expires"}) {
 		return *old
@@ -43,7 +43,7 @@ func (e *edit) inherited(old *admin.Terms) admin.Terms {
 	return following(old)
 }
 
-// following returns the override that follows an expiry, which is empty if there is none.
+// following returns the terms that apply after a temporary override expires. They are empty if there are none.
 func following(t *admin.Terms) admin.Terms {
 	if t.Then == nil {
 		return admin.Terms{}
@@ -59,7 +59,7 @@ func (e *edit) expiryWarning(now *admin.Override) string {
 	case now.Expires == "":
 		return ""
 	case slices.Contains(changes, "expires"):
-		asked, _ := limits.ParseExpires(*e.values.Expires) // the node has accepted both
+		asked, _ := limits.ParseExpires(*e.values.Expires) // the node has validated both times
 		if at, _ := limits.ParseExpires(now.Expires); at.After(asked) {
 			return "the key has the same override until " + now.Expires + ", which stays: to shorten it, give --expires without other fields"
 		}

@@ -22,7 +22,7 @@ type fieldFlags struct {
 	flags  *pflag.FlagSet
 	values limits.Spec
 	unset  []string     // names of fields, or of their flags
-	scope  limits.Scope // what the flags change
+	scope  limits.Scope // whether the flags change a limit, a plan or an override
 }
 
 func (ff *fieldFlags) addTo(c *cobra.Command) {
@@ -113,13 +113,13 @@ func (ff *fieldFlags) changes() (names []string) {
 	return names
 }
 
-// selectsKind reports whether the flag of a given field makes the limit one of that field's kind. --burst does, since a
+// selectsKind reports whether a flag sets the kind of the limit, as --rate and --quota do. --burst counts too, since a
 // burst of 0 needs no rate.
 func (ff *fieldFlags) selectsKind(f *limits.Field) bool {
 	return (f.Name == f.Kind || f.Name == "burst") && f.Of(&ff.values).Given()
 }
 
-// validate checks the flags without the current limit.
+// validate makes the checks of the flags that do not need the current limit.
 func (ff *fieldFlags) validate() error {
 	for _, name := range ff.unset {
 		if known := flagNames(ff.scope); !slices.Contains(known, strings.ReplaceAll(name, "_", "-")) {

@@ -40,7 +40,8 @@ func (e *edit) putOverride(c *cobra.Command, p *adminPort, of *admin.Limit, read
 	if err != nil {
 		return err
 	}
-	// The node may be too old for these warnings, and gets only the digest of a secret key.
+	// The command computes these warnings itself: an older node does not send them, and a node sees only the digest of a
+	// secret key.
 	limit := specOf(of)
 	said := wanted.Warnings(&limit)
 	warnOfFields(c, said)

@@ -76,7 +76,7 @@ that have no effect cause a warning on stderr.`,
 	e.addTo(c)
 	_ = c.RegisterFlagCompletionFunc("colocate-with", limitNames) // fails only if the flag does not exist, or has values already
 	completePlans(c)
-	// These flags accept more than their fields.
+	// These flags accept more values than the same fields of a limits file, so they need their own help.
 	c.Flag("plan").Usage = "`name` of the plan to change, or with --key of the plan to assign"
 	c.Flag("expires").Usage = "`time` at which the override ends, such as 24h, 2027-03-01, 2027-03-01T12:00:00Z or never"
 	complete(c, "expires", "1h", "24h", "7d", never)
@@ -169,7 +169,7 @@ func keptParts(old, now *admin.Limit) string {
 	return strings.Join(parts, " and ")
 }
 
-// validate finds out what the flags change, and checks them without the present limit.
+// validate sets e.scope from --key and --plan, and makes the checks that do not need the current limit.
 func (e *edit) validate() error {
 	switch {
 	case e.key != "":
@@ -214,7 +214,7 @@ func (e *edit) edited(old *admin.Limit) (limits.Spec, error) {
 	return e.applyTo(s)
 }
 
-// specOf returns the fields of a limit in a response.
+// specOf converts a limit from a response to the form in which edits are sent, without overrides, bans and grants.
 func specOf(l *admin.Limit) (s limits.Spec) {
 	bare := *l
 	bare.Overrides = nil
@@ -225,7 +225,7 @@ func specOf(l *admin.Limit) (s limits.Spec) {
 	return s
 }
 
-// editWarnings returns what keys have lost by an edit of their limit.
+// editWarnings returns warnings about the state, such as usage, that keys lose by an edit of their limit.
 func editWarnings(old, now *admin.Limit) []limits.Fault {
 	return new(specOf(now)).EditWarnings(new(specOf(old)))
 }

@@ -69,7 +69,8 @@ func suggestLimit(c *cobra.Command, p *adminPort, args []string) error {
 	return &exitError{code: exitIncomplete}
 }
 
-// allPeaks returns those of the units, and those of the limit's own period. The latter replace the unit of the same length.
+// allPeaks returns the peaks per second, minute and hour, and per the limit's own period. That period replaces a unit of
+// the same length, and takes over its candidates.
 func allPeaks(s *adminapi.Suggestion) []adminapi.Peaks {
 	if s.Period == nil {
 		return s.Peaks
@@ -147,7 +148,7 @@ func peaksTable(s *adminapi.Suggestion) string {
 	return "The most tokens that each key of " + s.Limit + " requested:\n" + t.String() + "\n"
 }
 
-// suggestionNotes returns sentences about what the figures lack.
+// suggestionNotes returns the caveats: which numbers are estimates, and why some predictions are missing.
 func suggestionNotes(s *adminapi.Suggestion) (all []string) {
 	for _, p := range allPeaks(s) {
 		if p.Note != "" && s.Enough {

@@ -13,9 +13,10 @@ import (
 	"github.com/tokenring/tokenring/transport/admin"
 )
 
-// This file says how to try numbers beside a limit. Shadow mode on the limit itself would lift it.
+// This file builds the advice of limits suggest to try new values in a trial limit: a second limit in shadow mode. Putting
+// the original into shadow mode would stop its enforcement.
 
-// trialAdvice returns the text for a candidate, or with nil for numbers that the user has to choose.
+// trialAdvice returns the instructions for trying a candidate. If example is nil, they leave the values to the user.
 func (p *adminPort) trialAdvice(c *cobra.Command, name string, example *adminapi.Candidate) (string, error) {
 	if strings.HasPrefix(name, "envoy:") {
 		return "To try a value, add an Envoy rule with shadow_mode: true.\n", nil
@@ -24,7 +25,7 @@ func (p *adminPort) trialAdvice(c *cobra.Command, name string, example *adminapi
 	if err != nil {
 		return "", err
 	}
-	if original == nil { // such as inline
+	if original == nil { // a name without a definition, such as "inline"
 		original = &admin.Limit{Name: name}
 	}
 	trial := trialOf(original, example)
@@ -62,7 +63,8 @@ func trialOf(original *admin.Limit, example *adminapi.Candidate) *admin.Limit {
 	return trial
 }
 
-// trialName returns a name that is free, or that an earlier trial has. Any other limit would be changed by the command.
+// trialName returns an unused name, or that of an earlier trial limit, so that the suggested command overwrites no other
+// limit.
 func (p *adminPort) trialName(c *cobra.Command, original string, trial *admin.Limit) (string, error) {
 	for n := 1; ; n++ {
 		name := numberedTrial(original, n)
@@ -84,7 +86,8 @@ func numberedTrial(original string, n int) string {
 	return suffix
 }
 
-// replaces reports whether the command for a trial turns an existing limit into exactly that, and changes only its numbers.
+// replaces reports whether an existing limit is in shadow mode and differs from the trial limit only in its values, so
+// that it is safe to overwrite.
 func replaces(trial, existing *admin.Limit) bool {
 	sameKeys := existing.Identify == trial.Identify && existing.Secret == trial.Secret
 	return existing.Shadow && sameKeys && slices.Equal(givenFields(existing), givenFields(trial))

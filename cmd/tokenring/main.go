@@ -1,5 +1,5 @@
-// Command tokenring is a rate limiter that runs as a cluster of nodes. The command serve runs one node, and
-// cluster runs a few nodes on this machine. Most other commands ask a running node.
+// Command tokenring is a rate limiter that runs as a cluster of nodes. The command serve runs one node, and cluster runs a
+// few nodes on this machine. Most other commands call a running node.
 //
 // Only this package and those below it read flags, environment variables and the files of operators, and end the
 // process. The files in which a node keeps its own state belong to package datadir.
@@ -28,8 +28,8 @@ func main() {
 	os.Exit(run(ctx, commandLine(os.Args), os.Stdout, os.Stderr))
 }
 
-// commandLine returns the arguments of the program, without its name. Under the name ratelimit, the program is that
-// command, since it then takes the place of envoyproxy/ratelimit.
+// commandLine returns the arguments of the program, without its name. Under the name ratelimit, the binary runs "tokenring
+// ratelimit", as a drop-in replacement for envoyproxy/ratelimit.
 func commandLine(args []string) []string {
 	if filepath.Base(args[0]) == referenceName {
 		return append([]string{referenceName}, args[1:]...)

@@ -64,7 +64,7 @@ For a site with a private CA, set SSL_CERT_FILE.`,
 	return c
 }
 
-// config checks the arguments. Its errors quote none of them, since any may be a credential.
+// config checks the arguments. Its errors quote no argument, since any may be a credential.
 func (f *probeFlags) config(site string, hasMax bool) (c probe.Config, err error) {
 	method := http.MethodGet
 	if f.body != "" {

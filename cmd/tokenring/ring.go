@@ -118,8 +118,7 @@ func markUnprotected(table string, partitions []admin.Partition) string {
 	return strings.Join(lines, "\n") + legend
 }
 
-// summarize returns how many partitions each node holds, as the asked node knows it, and the state of that
-// node.
+// summarize returns how many partitions each node owns, as seen by the queried node, and the state of that node.
 func summarize(r *admin.RingView, unprotected map[string]int) string {
 	state := r.Node + " is ready\n"
 	if !r.Ready {
@@ -156,7 +155,7 @@ func summarize(r *admin.RingView, unprotected map[string]int) string {
 		fmt.Sprintf("  claiming %d, frozen %d, paused %d\n", roles["claiming"], roles["frozen"], roles["paused"])
 }
 
-// distribution returns a table of how many partitions each node should hold and holds.
+// distribution returns a table of how many partitions each node is assigned and owns now.
 func distribution(placed, holds map[string]int, zones map[string]string, unprotected map[string]int) string {
 	t := newTable("ID", "ASSIGNED", "OWNED")
 	ids := maps.Clone(placed)
@@ -164,7 +163,7 @@ func distribution(placed, holds map[string]int, zones map[string]string, unprote
 	var zoneCells, counts []any
 	add := func(name, id string) {
 		t.row(name, placed[id], holds[id])
-		var count any = "" // a node without a zone does not count them
+		var count any = "" // a node without a zone does not count unprotected partitions
 		if n, known := unprotected[id]; zones[id] != "" && known {
 			count = n
 		} else if zones[id] != "" {

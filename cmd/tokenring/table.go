@@ -20,7 +20,7 @@ func newTable(headings ...string) *table {
 	return &table{rows: [][]string{headings}, numbers: map[int]bool{}}
 }
 
-// row adds a row. Columns with an int have numbers.
+// row adds a row. A column that gets an int is aligned to the right.
 func (t *table) row(cells ...any) {
 	row := make([]string, len(cells))
 	for i, c := range cells {
@@ -98,7 +98,7 @@ func (t *table) wraps() bool {
 // widths returns the widths of the columns.
 func (t *table) widths() []int {
 	widths := make([]int, len(t.rows[0]))
-	room := columns // that the columns further left may take
+	room := columns // the width that remains for the columns further left
 	for i := len(widths) - 1; i >= 0; i-- {
 		for _, row := range t.rows {
 			if n := uniseg.StringWidth(row[min(i, len(row)-1)]); len(row) > 1 && (i > 0 || n <= room) {

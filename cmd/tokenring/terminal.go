@@ -12,16 +12,17 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// Clients choose their keys, so output for programs must not let a key control the terminal on which somebody looks at it. Text for
-// people has printable.
+// Keys come from untrusted clients, and may contain terminal control characters. This file escapes those in JSON and YAML
+// output. Text output uses the function printable.
 
 // controlsTerminal reports whether a terminal acts on a character, or reorders the text around it.
 func controlsTerminal(r rune) bool {
 	return unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)
 }
 
-// escapeControls writes the characters that control a terminal as \uXXXX, which means the same in a double-quoted string of JSON or YAML.
-// It leaves those below the space alone: encoders escape them in strings, and lay out the document with them.
+// escapeControls writes the characters that control a terminal as \uXXXX, which means the same in a double-quoted string
+// of JSON or YAML. It leaves characters below U+0020 alone: encoders escape them in strings, and lay out the document with
+// them.
 func escapeControls(document []byte) []byte {
 	needsEscape := func(r rune) bool { return r > '~' && controlsTerminal(r) }
 	var escaped []byte

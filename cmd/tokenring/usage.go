@@ -21,7 +21,7 @@ import (
 // exitIncomplete is the exit code of a report that was printed, but lacks something.
 const exitIncomplete = 2
 
-// interrupted is why a report is incomplete if a page could not be requested. Only the command has this reason.
+// interrupted is why a report is incomplete if a page could not be requested. Nodes never send this reason.
 const interrupted usage.Reason = "interrupted"
 
 func newUsage() *cobra.Command {
@@ -92,7 +92,7 @@ type export struct {
 	progress      progressLine
 
 	page      admin.UsagePage // the latest; its rows are reused
-	keys      int             // that were printed
+	keys      int             // number of rows printed
 	gaps      []usage.Gap
 	intervals []admin.UsageInterval
 
@@ -156,7 +156,7 @@ func (e *export) fetch(ctx context.Context, cursor string) error {
 	if e.page.CountedSince.After(e.countedSince) {
 		e.countedSince, e.partlyCounted = e.page.CountedSince, e.page.PartlyCounted
 	}
-	for _, g := range e.page.Gaps { // each page repeats them, perhaps with a later end
+	for _, g := range e.page.Gaps { // each page repeats the gaps, perhaps with a later end
 		e.intervals = append(slices.DeleteFunc(e.intervals, func(known admin.UsageInterval) bool {
 			hasSameCause := known.ID == g.ID && known.Reason == g.Reason && known.Node == g.Node
 			isSameGap := hasSameCause && known.Accepted == g.Accepted && known.From.Equal(g.From)
@@ -178,7 +178,7 @@ func (e *export) printGaps(w io.Writer) {
 		remark := ""
 		if g.Accepted {
 			remark = ", accepted: " + printable(g.AcceptedFor)
-		} else if g.ID != "" && g.Reason.Acceptable() { // tokenring gaps does not list it unless the quota is billed
+		} else if g.ID != "" && g.Reason.Acceptable() { // tokenring gaps does not list the gap unless the quota is billed
 			remark = ", id " + printable(g.ID)
 		}
 		fmt.Fprintln(w, "gap: "+describeGap(g)+remark)

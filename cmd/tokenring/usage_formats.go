@@ -13,7 +13,8 @@ import (
 	"github.com/tokenring/tokenring/transport/admin"
 )
 
-// A usageFormat appends the parts of a usage report. The first row, or else the end, comes with the heading.
+// A usageFormat appends the parts of a usage report to a buffer. The heading is written with the first row, or by end if
+// there is no row.
 type usageFormat interface {
 	row(b []byte, u *admin.KeyUsage, first bool) []byte
 	end(b []byte, empty bool, status *admin.UsageStatus) []byte
@@ -38,13 +39,13 @@ func (e *export) noRows() string {
 	switch {
 	case e.above != nil:
 		return nobody + strings.TrimSuffix(*e.above, "%") + "% of its quota of " + e.limit + ".\n"
-	case e.period == admin.PreviousPeriod: // with billing days, that of some keys may have expired
+	case e.period == admin.PreviousPeriod: // with per-key billing days, the usage of some keys may have expired
 		return "No usage of " + e.limit + whose + " is kept from the previous period.\n"
 	}
 	return nobody + e.limit + " in the current period.\n"
 }
 
-// usageJSON is one page with all rows, each on its own line.
+// usageJSON writes the whole report in the form of one API page, with each row on its own line.
 type usageJSON struct{}
 
 func (usageJSON) row(b []byte, u *admin.KeyUsage, first bool) []byte {
@@ -149,8 +150,9 @@ func guardCells(text string) string {
 	}
 }
 
-// needsGuard reports whether a cell gets an apostrophe. One that has its own does, so that readers can always remove one. An empty one
-// does, since the cell would begin with whatever follows it.
+// needsGuard reports whether a cell needs a leading apostrophe to stay text in a spreadsheet. A cell that begins with an
+// apostrophe gets another, so that readers can always remove one. An empty cell gets one, since it could otherwise begin
+// with whatever follows.
 func needsGuard(cell string) bool {
 	if cell == "" || cell[0] == '\'' {
 		return true
@@ -193,7 +195,7 @@ func isOfDate(word string) bool {
 	})
 }
 
-// A usageTable has the layout of a table, but fixes its widths by the first page.
+// A usageTable prints rows as they arrive, so it takes its column widths from the first page.
 type usageTable struct {
 	keyWidth, usedWidth, timeWidth int
 	wide                           bool
@@ -222,7 +224,7 @@ func (t usageTable) row(b []byte, u *admin.KeyUsage, first bool) []byte {
 	return t.line(b, printable(u.Key), strconv.FormatInt(u.Used, 10), u.PeriodStart, t.last(u.PeriodEnd, quota, overage, printable(u.Plan)))
 }
 
-// last returns the end of a row.
+// last returns the columns from PERIOD END on.
 func (t usageTable) last(end, quota, overage, plan string) string {
 	if !t.wide {
 		return end

@@ -7,13 +7,13 @@ import (
 	"github.com/tokenring/tokenring/node/usage"
 )
 
-// notCounted is why a report is incomplete if it fails --counted-since. Only the command has this reason.
+// notCounted is why a report is incomplete if it fails --counted-since. Nodes never send this reason.
 const notCounted usage.Reason = "not_counted"
 
 // A billingStart is the value of --counted-since.
 type billingStart struct {
 	text   string    // "" without the flag
-	latest time.Time // at which the cluster's records may begin
+	latest time.Time // the latest acceptable start of the cluster's usage records
 }
 
 func (b *billingStart) String() string { return b.text }
@@ -32,7 +32,8 @@ func (b *billingStart) Set(text string) error {
 	return nil
 }
 
-// gaps returns what a report lacks whose records begin at countedSince, which is zero if the node has not sent it.
+// gaps returns a gap if the cluster's usage records begin later than --counted-since, or at an unknown time. countedSince
+// is their start, and zero if the node has not sent it.
 func (b *billingStart) gaps(countedSince time.Time) []usage.Gap {
 	switch {
 	case b.text == "":

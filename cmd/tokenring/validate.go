@@ -67,8 +67,8 @@ const eitherWanted = "expected limits, or domain and descriptors"
 // formatField finds the fields by which formatOf tells the formats apart, in a text that cannot be parsed.
 var formatField = regexp.MustCompile(`(?m)^(?:\{[ \t]*)?["']?(limits|domain|descriptors)["']?[ \t]*:`)
 
-// formatOf returns the lines of fields that only a limits file has, and only a file for Envoy. A line is 0 if there
-// is no such field.
+// formatOf returns the line number of a field that marks a limits file, and of one that marks Envoy rules. A number is 0
+// if there is no such field.
 func formatOf(data []byte) (ofLimits, ofEnvoy int) {
 	note := func(field string, line int) {
 		switch field {
@@ -158,7 +158,7 @@ type fileFault struct {
 	limits.Fault
 }
 
-// reportWarnings prints warnings unless the format is JSON, and returns them as JSON has them.
+// reportWarnings prints warnings unless the format is JSON, and returns them for the JSON output.
 func reportWarnings(c *cobra.Command, format string, warnings []*limits.FileError) (all []fileFault) {
 	for _, w := range warnings {
 		all = append(all, fileFault{w.File, w.Faults[0]})

@@ -27,7 +27,7 @@ func isSettingsFile(data []byte) bool {
 		if name == "limits" && value.ShortTag() != "!!str" {
 			return false
 		}
-		found = found || daemon.IsSetting(strings.ReplaceAll(name, "_", "-")) // so that this typo gets its hint
+		found = found || daemon.IsSetting(strings.ReplaceAll(name, "_", "-")) // so that "_" for "-" gets the settings parser's hint
 	}
 	return found
 }

@@ -17,7 +17,8 @@ import (
 // version can be set at link time, with -ldflags "-X main.version=v1.2.3".
 var version string
 
-// developmentVersion is that of a build which is not a release. It sorts after the last release and before the next.
+// developmentVersion is the version of a build which is not a release. It sorts after the last release and before the
+// next.
 //
 //go:embed version.txt
 var developmentVersion string

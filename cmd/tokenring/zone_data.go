@@ -20,7 +20,8 @@ type zoneData struct {
 // systemZones are the directories that time.LoadLocation tries after $ZONEINFO, and before the built-in data.
 var systemZones = []string{"/usr/share/zoneinfo", "/usr/share/lib/zoneinfo", "/usr/lib/locale/TZ", "/etc/zoneinfo"}
 
-// findZoneData returns the first source that has any zones. Those that it lacks come from the later ones.
+// findZoneData returns the first time zone database in Go's search order. Go looks up any zone that it lacks in the later
+// ones.
 func findZoneData() zoneData {
 	for _, source := range append([]string{os.Getenv("ZONEINFO")}, systemZones...) {
 		if version, ok := zonesIn(source); ok {

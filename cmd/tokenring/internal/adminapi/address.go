@@ -16,7 +16,7 @@ import (
 type Port struct {
 	Name     string // in messages
 	Flag     string
-	Variable string // from which serve takes its listen address; applies without the flag
+	Variable string // the environment variable with serve's listen address; applies without the flag
 	Default  string
 }
 
@@ -44,8 +44,7 @@ func (p Port) ImpliedAddr() (string, error) {
 	return daemon.Dialable(host, port), nil
 }
 
-// SetAddress is daemon.SetListen for the address of a node that a command asks. A URL gets an error that says
-// what to do.
+// SetAddress validates the host:port of a node and stores it. For a URL, the error says what to write instead.
 func SetAddress(to *string, v string) error {
 	if scheme, _, found := strings.Cut(v, "://"); found {
 		return fmt.Errorf("%q is not an address: omit %s://, and for TLS set %s to the CA file",
@@ -57,7 +56,7 @@ func SetAddress(to *string, v string) error {
 // Command returns a command line for people to copy. It has the same --admin flag as this command, if that is
 // needed.
 func (c *Client) Command(args string) string {
-	// After an error no address is implied, so the flag is needed.
+	// If the variable is invalid, implied is empty, so the flag is added.
 	if implied, _ := Admin.ImpliedAddr(); c.port == Admin && c.Addr != implied {
 		args += " --" + c.port.Flag + " " + c.Addr
 	}

@@ -44,7 +44,7 @@ func (r CheckRequest) encode() ([]byte, error) {
 	}
 	return json.Marshal(struct {
 		CheckRequest
-		Cost *int64 `json:"cost,omitempty"` // hides the other
+		Cost *int64 `json:"cost,omitempty"` // shadows CheckRequest.Cost, so that it is omitted
 	}{CheckRequest: r})
 }
 
@@ -77,9 +77,9 @@ func (u *Customer) query() (query string) {
 	return query
 }
 
-// A CheckResult is the answer to a check.
+// A CheckResult is the response to a check.
 type CheckResult struct {
-	Allowed    *bool  `json:"allowed"` // nil if the JSON is no answer to a check
+	Allowed    *bool  `json:"allowed"` // nil if the JSON is not a response to a check
 	Limit      string `json:"limit"`
 	Burst      int64  `json:"burst"`
 	Remaining  int64  `json:"remaining"`
@@ -101,7 +101,7 @@ type CheckResult struct {
 	Results []CheckResult `json:"results"` // one for each of several limits
 }
 
-// valid reports whether the JSON was an answer to a check.
+// valid reports whether the JSON was a response to a check.
 func (a CheckResult) valid() bool {
 	return a.Allowed != nil && !slices.ContainsFunc(a.Results, func(r CheckResult) bool { return !r.valid() })
 }
@@ -109,7 +109,7 @@ func (a CheckResult) valid() bool {
 // Check calls POST /v1/check on the HTTP port. A denial is not an error.
 func (c *Client) Check(ctx context.Context, r CheckRequest) (decoded CheckResult, resp Response, err error) {
 	if !utf8.ValidString(r.Key) || !utf8.ValidString(r.Limit) {
-		// JSON cannot carry other texts, so the tokens of another key would be taken.
+		// JSON encoding would replace the invalid bytes, and so charge another key.
 		return decoded, resp, errors.New("limit and key must be valid UTF-8")
 	}
 	body, err := r.encode()

@@ -23,8 +23,8 @@ const (
 	maxResponse    = 256 << 20             // bytes; limits are longer in a response than in a file of up to 16 MiB
 )
 
-// confirmHeader makes a node without --protect-usage refuse to lose billed usage too. Only such a node repeats it in its
-// response. Released nodes ignore it.
+// confirmHeader asks a node without --protect-usage to refuse a request that would erase billed usage, so that the user
+// can be prompted. Only such a node echoes the header. Older nodes ignore it.
 const confirmHeader = "X-RateLimit-Confirm-Discard"
 
 // A Client calls one port of one node, never through a proxy. It is not safe for concurrent use.
@@ -87,7 +87,7 @@ func (c *Client) send(ctx context.Context, r request) (Response, error) {
 	if r.body != nil {
 		req.Header.Set("Content-Type", "application/json")
 		req.Header.Set("Prefer", "hints")
-		req.Header.Set("User-Agent", "tokenring") // nodes take Go's default for a released CLI, which drops newer fields
+		req.Header.Set("User-Agent", "tokenring") // with Go's default, nodes assume an older CLI that drops newer fields
 	}
 	maps.Copy(req.Header, r.condition)
 	if r.knownFields { // without the header, nodes assume the fields of v0.4.0

@@ -26,7 +26,7 @@ func (c *Client) Overview(ctx context.Context) (admin.Overview, Response, error)
 	return call(ctx, c, request{path: "/v1/overview"}, func(v *admin.Overview) bool { return v.Nodes != nil })
 }
 
-// A Diagnosis is the response to GET /v1/doctor. The node has all the rules, so the command only prints it.
+// A Diagnosis is the response to GET /v1/doctor. The node runs all the checks.
 type Diagnosis struct {
 	OK     bool
 	Checks []struct {

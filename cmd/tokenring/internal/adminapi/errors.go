@@ -18,7 +18,7 @@ import (
 
 var errNothingListens = errors.New("nothing listens")
 
-// ConnectionError returns an error that says why a node has not answered, and what may help.
+// ConnectionError returns an error that says why a node has not responded, and what may help.
 func (c *Client) ConnectionError(err error) error {
 	timeout := false
 	if ue, ok := errors.AsType[*url.Error](err); ok {
@@ -52,7 +52,7 @@ func (c *Client) ConnectionError(err error) error {
 	return fmt.Errorf("request to %s failed: %w: %s", c.Addr, err, other)
 }
 
-// wrongName matches errors about certificates that are not valid for the address that was asked.
+// wrongName matches errors about certificates that are not valid for the address that was dialled.
 var wrongName = regexp.MustCompile(`x509: (cannot validate certificate for|certificate is (not )?valid for|certificate relies on)`)
 
 // An Error is an error response of a node.
@@ -77,7 +77,7 @@ func RejectsField(err error, name string) bool {
 	return slices.ContainsFunc(details(err).Fields, func(path string) bool { return path == name || strings.HasPrefix(path, name+".") })
 }
 
-// refusal returns the error for an answer that is not the expected one. It adds what the user can do.
+// refusal turns an unexpected response into an error with a remedy. For noRoute, see the field of request.
 func (c *Client) refusal(resp Response, noRoute string) error {
 	var body apierror.Body
 	if json.Unmarshal(resp.JSON, &body) != nil || body.Error.Message == "" {

@@ -21,7 +21,7 @@ func (c *Client) Health(ctx context.Context) (warning string, err error) {
 // readHealth interprets the result of a request for /readyz.
 func readHealth(resp Response, err error) (warning string, _ error) {
 	var body struct{ Reason, Warning string }
-	_ = json.Unmarshal(resp.JSON, &body) // other answers, such as that of a proxy, are printed below as they are
+	_ = json.Unmarshal(resp.JSON, &body) // other bodies, such as that of a proxy, are printed below as they are
 	switch {
 	case err != nil:
 		return "", err
@@ -54,7 +54,7 @@ func OwnHealth(ctx context.Context) (warning string, err error) {
 	return view.Warning, nil
 }
 
-// ownRing asks the admin port on this host.
+// ownRing calls GET /v1/ring on the admin port of this host.
 func ownRing(ctx context.Context) (view admin.RingView, found bool) {
 	addr, err := Admin.ImpliedAddr()
 	c := &Client{Addr: addr, port: Admin, own: ownPlain}
@@ -102,8 +102,8 @@ func ownReadyz(ctx context.Context, addr string) (resp Response, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	c.own = ownPlain
-	resp, err = c.send(ctx, request{path: "/readyz?probe"}) // a node with TLS does not count this one as a failure
-	if err == nil && resp.status != http.StatusBadRequest { // with 400, proxies ask for TLS
+	resp, err = c.send(ctx, request{path: "/readyz?probe"}) // with ?probe, a TLS port does not count the plain text as a failure
+	if err == nil && resp.status != http.StatusBadRequest { // a proxy that requires TLS responds with 400
 		return resp, nil
 	}
 	c.own = ownTLS

@@ -60,7 +60,7 @@ type AppliedRule struct {
 	PlanFrom     string `json:"plan_from"`
 }
 
-// A KeyVerdict is the node's sentence about a key, with the commands that change it.
+// A KeyVerdict is the node's summary of whether a key is allowed, with the commands that would change that.
 type KeyVerdict struct {
 	State    string
 	Summary  string
@@ -113,8 +113,8 @@ func (c *Client) callKey(ctx context.Context, r request, advice string) (KeyStat
 	return state, resp, err
 }
 
-// Unreachable returns the error for a bucket that the node could not reach. A node without partitions keeps its
-// buckets in Redis. Changes says that the request was more than a peek.
+// Unreachable returns the error for a bucket that the node could not reach. A node without partitions keeps its buckets in
+// Redis. changes is true for a reset or an unlock, which may still take effect.
 func (c *Client) Unreachable(ctx context.Context, changes bool) error {
 	ring, _, err := c.Ring(ctx)
 	if err == nil && len(ring.Partitions) == 0 {

@@ -27,7 +27,7 @@ func CheckName(v string) error {
 	return nil
 }
 
-// CheckLimitName returns an error for a text that names no limit. Those of Envoy have names such as envoy:shop.user.
+// CheckLimitName returns an error for a text that names no limit. Envoy rules have names such as envoy:shop.user.
 func CheckLimitName(v string) error {
 	if strings.HasPrefix(v, "envoy:") {
 		return nil
@@ -105,7 +105,7 @@ func (r Response) Unchanged() Condition {
 	return nil
 }
 
-// retryFor is how long a command starts anew while other edits keep overtaking it.
+// retryFor is how long an edit is retried while it conflicts with concurrent edits.
 const retryFor = 30 * time.Second
 
 // RetryConflicts repeats a read-modify-write, with random backoff, for as long as its Condition fails.
@@ -124,7 +124,7 @@ func RetryConflicts(ctx context.Context, edit func() error) error {
 	}
 }
 
-// EditNotes are the members that the response to an edit has beside its result.
+// EditNotes are the fields that the response to an edit has beside its result.
 type EditNotes struct {
 	Dropped  []string `json:"dropped"` // settings that the edit has removed
 	Warnings []string `json:"warnings"`

@@ -70,8 +70,8 @@ func rejectsDiscardUsage(err error) bool {
 	return HasCode(err, "invalid_argument") && unexpectedQueryMessage.MatchString(err.Error())
 }
 
-// explainOldNode rewords the refusal of a field. Except inside --plans, this command sends only valid ones, so the node
-// is older than it.
+// explainOldNode turns an error about an unknown field into advice to upgrade the node. Commands send only valid field
+// names, except in --plans, whose JSON the user writes.
 func (c *Client) explainOldNode(err error) error {
 	for _, path := range details(err).UnknownFields {
 		name := path[strings.LastIndex(path, ".")+1:]
@@ -84,7 +84,7 @@ func (c *Client) explainOldNode(err error) error {
 
 // AddVersionsOfOlderNode takes the versions from the overview, where releases up to v0.4.0 have them.
 func (c *Client) AddVersionsOfOlderNode(ctx context.Context, all []admin.Member) {
-	// If it fails, as with v0.1.0, the list only lacks a column.
+	// If the request fails, as with v0.1.0, the list only lacks a column.
 	overview, _, _ := call(ctx, c, request{path: "/v1/overview"}, func(*struct{ Nodes []admin.Member }) bool { return true })
 	for _, n := range overview.Nodes {
 		if at := slices.IndexFunc(all, func(m admin.Member) bool { return m.ID == n.ID }); at >= 0 {
@@ -93,7 +93,7 @@ func (c *Client) AddVersionsOfOlderNode(ctx context.Context, all []admin.Member)
 	}
 }
 
-// fromOlderNode completes a suggestion of v0.4.0.
+// fromOlderNode fills in the fields that a node of v0.4.0 does not send.
 func (s *Suggestion) fromOlderNode(addr string) {
 	s.Kind = "rate"
 	if !s.Enough {

@@ -92,7 +92,7 @@ type EventGap struct {
 	Message string `json:"message"`
 }
 
-// An Event is one entry of the feed.
+// An Event is a series of denials, a lockout, a pause or a crossed quota threshold.
 type Event struct {
 	Type, Limit, Key, Plan, Node string
 	Time                         time.Time
@@ -108,7 +108,7 @@ type Event struct {
 	Used, Quota int64
 }
 
-// A Denial has what equal denials have in common.
+// A Denial has the fields that must be equal for two denial events to be merged.
 type Denial struct {
 	Reason, Parameters string
 	Shadow             bool

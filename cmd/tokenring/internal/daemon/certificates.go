@@ -14,7 +14,7 @@ import (
 // certificates come from files, and are read again when the files change.
 type certificates struct {
 	*secure.Certificates
-	files []given           // the certificate, its key and, if the setting is given, the authorities
+	files []given           // the certificate, its key and, if the setting is given, the CA certificates
 	sum   [sha256.Size]byte // of their contents
 }
 
@@ -44,7 +44,7 @@ func (c *certificates) nameFile(err error) error {
 	return err
 }
 
-// watch returns the watcher of the files. The certificates are shown to "nodes" or to "clients".
+// watch returns the watcher of the files. shownTo is "nodes" or "clients", to whom the certificate is presented.
 func (c *certificates) watch(shownTo string, log *slog.Logger) *watcher {
 	var paths []string
 	for _, f := range c.files {

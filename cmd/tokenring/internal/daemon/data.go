@@ -15,8 +15,9 @@ import (
 
 // chooseData applies --default-data.
 //
-// The units of releases up to 72a1f5d overrode the field data, so the state may be in the default directory although the settings
-// file names another. The node then stays there: it would otherwise lose its usage in a package upgrade.
+// The systemd units of releases up to v0.4.0 overrode the setting "data", so the node's state may be in the default
+// directory although the settings file names another. The node then keeps using the default directory, or a package
+// upgrade would lose its usage.
 func (s *Settings) chooseData(all values) {
 	data, given := all["data"]
 	if !given {
@@ -54,7 +55,7 @@ func (s *Settings) openData(log *slog.Logger) (*datadir.Dir, error) {
 	return dir, nil
 }
 
-// checkOwner returns an error if the data directory belongs to a node with other names.
+// checkOwner returns an error if the data directory belongs to a node with another ID or cluster name.
 func (s *Settings) checkOwner() error {
 	owner, err := datadir.OwnerOf(s.DataDir)
 	switch {

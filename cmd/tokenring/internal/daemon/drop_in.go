@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// This file recognizes a container that was set up for envoyproxy/ratelimit. That image needs no command, so after
-// a swap of the image the container runs the default of ours: serve.
+// This file recognizes a container that was set up for envoyproxy/ratelimit. That image needs no command, so after a swap
+// of the image the container runs Tokenring's default command, serve.
 
 // referenceMarkers are variables of envoyproxy/ratelimit that other programs are unlikely to have. PORT, LOG_LEVEL
 // and REDIS_URL are not among them, since platforms set those for any container. An entry with = includes the value.
@@ -30,7 +30,7 @@ func referenceMarker(environ []string) string {
 	if at < 0 {
 		return ""
 	}
-	if own, _ := ownVariables(environ); own["envoy-config"].value != "" { // either command reports the error
+	if own, _ := ownVariables(environ); own["envoy-config"].value != "" { // serve or ratelimit reports the error later
 		return ""
 	}
 	name, _, _ := strings.Cut(environ[at], "=")

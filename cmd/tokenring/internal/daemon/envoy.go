@@ -17,8 +17,8 @@ import (
 	"github.com/tokenring/tokenring/transport/envoy/rules"
 )
 
-// mostRulesFiles is how many files and directories are looked at below --envoy-config. Without a bound, a node
-// that gets / there would search the whole machine several times a second.
+// mostRulesFiles is how many files and directories are looked at below --envoy-config. Without a bound, a node that is
+// given / would search the whole machine several times a second.
 const mostRulesFiles = 10_000
 
 // RulesFiles returns the files with rules at a path: that file, or all files in that directory and below it.
@@ -35,8 +35,7 @@ type search struct {
 	looked int // files and directories
 }
 
-// add adds a file, or the files of a directory. above are the directories that lead to it, by which a link back
-// to one of them is noticed.
+// add adds a file, or the files of a directory. above has the ancestors of path, to detect cycles of symbolic links.
 func (s *search) add(path string, above []os.FileInfo) error {
 	info, err := os.Stat(path)
 	switch {
@@ -69,8 +68,7 @@ func (s *search) add(path string, above []os.FileInfo) error {
 	return nil
 }
 
-// ParseRules reads the contents of all files. The error has the faults of all of them, each in a line of its own
-// that begins with the file.
+// ParseRules reads the contents of all files. The error has a line for each mistake, which begins with the file's name.
 func ParseRules(paths []string, data [][]byte, merge bool) (*rules.Set, error) {
 	domains := make([]*rules.Domain, 0, len(paths))
 	var faults []error
@@ -84,7 +82,7 @@ func ParseRules(paths []string, data [][]byte, merge bool) (*rules.Set, error) {
 	return rules.New(domains, merge)
 }
 
-// MergeDomains returns the value of the variable by which people let the files for Envoy share a domain.
+// MergeDomains returns the value of MERGE_DOMAIN_CONFIG, which lets several files of Envoy rules share a domain.
 func MergeDomains(environ []string) (merge bool, err error) {
 	const name = "MERGE_DOMAIN_CONFIG"
 	for _, e := range environ {
@@ -172,7 +170,7 @@ func (s *Settings) useRules(service *envoy.Service, data *datadir.Dir, metrics p
 	if s.rules != nil { // the last good ones
 		r.apply(s.rules)
 	}
-	w.Reload() // refuses the files as it would a change, unless they have just been mended
+	w.Reload() // reports the invalid files like a failed reload, or applies them if they were just fixed
 	return []*watcher{w}
 }
 

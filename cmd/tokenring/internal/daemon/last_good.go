@@ -13,8 +13,9 @@ import (
 	"github.com/tokenring/tokenring/transport/embedded"
 )
 
-// A running node keeps its limits when it refuses a changed file. This file does the same for a node that starts. Keys,
-// certificates and tokens have no such fallback, since the refused change may have been meant to revoke one.
+// A running node keeps its limits when it refuses a changed file. This file lets a starting node fall back to the last
+// valid limits and Envoy rules too. Keys, certificates and tokens have no such fallback, since the refused change may have
+// been meant to revoke one.
 
 // rulesLog is the log in the data directory with the last valid files for Envoy. Each record has a path, a zero byte and the contents.
 // The last record is the checksum of all contents instead, since a log drops a damaged record.

@@ -116,7 +116,8 @@ func captureLibraries(log *slog.Logger) {
 	captureGRPC()
 }
 
-// captureGRPC sets a variable that gRPC reads without a lock. The writer for info also gets all higher severities.
+// captureGRPC replaces gRPC's logger only once, since gRPC reads it without a lock. The writer for info also gets all
+// higher severities.
 var captureGRPC = sync.OnceFunc(func() { grpclog.SetLoggerV2(grpclog.NewLoggerV2(grpcWriter{}, io.Discard, io.Discard)) })
 
 // A grpcWriter passes the lines of gRPC's logger to the default logger. Its warnings are about single connections,

@@ -12,11 +12,11 @@ import (
 // managerVariable is the variable in which systemd names its socket to a service with Type=notify.
 const managerVariable = "NOTIFY_SOCKET"
 
-// A serviceManager is the address of a datagram socket, at which systemd or a program like it hears how this
-// process is. An address that begins with @ is abstract: it is no file. With "" nobody listens.
+// A serviceManager is the address of the sd_notify socket, on which systemd receives the status of this process. An
+// address that begins with @ is an abstract socket. "" means that there is no service manager.
 type serviceManager string
 
-// tell sends some lines. An error is dropped, since the node works as well without a service manager.
+// tell sends one sd_notify message. An error is dropped, since the node works as well without a service manager.
 func (m serviceManager) tell(lines ...string) {
 	if m == "" {
 		return
@@ -30,11 +30,11 @@ func (m serviceManager) tell(lines ...string) {
 	_, _ = io.WriteString(conn, strings.Join(lines, "\n"))
 }
 
-// readyInterval is how often a node that is not ready yet is asked again.
+// readyInterval is how often a node is polled until it is ready.
 const readyInterval = 100 * time.Millisecond
 
-// tellReady waits until the node is ready, and then says so. Until then it says why the node is not, which
-// `systemctl status` shows. It returns early if ctx ends. notReady returns the reason, or "".
+// tellReady waits until the node is ready, and then notifies the service manager. Until then it sends the reason for the
+// wait, which `systemctl status` shows. It returns early if ctx ends. notReady returns the reason, or "".
 func (m serviceManager) tellReady(ctx context.Context, notReady func() string) {
 	if m == "" {
 		return
@@ -62,7 +62,7 @@ func (m serviceManager) tellReady(ctx context.Context, notReady func() string) {
 // close its ports, and some time to spare.
 const leaveTime = 25 * time.Second
 
-// tellStopping says that this node leaves, and how long it may take. After that time systemd kills it.
+// tellStopping notifies the service manager of the shutdown, and of how long it may take before systemd kills the node.
 func (m serviceManager) tellStopping(drain time.Duration) {
 	m.tell("STOPPING=1", "STATUS=leaving", fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", (leaveTime+drain).Microseconds()))
 }

@@ -16,10 +16,11 @@ import (
 	"github.com/tokenring/tokenring/transport/embedded"
 )
 
-// A size has the units of Kubernetes, with or without a B. Three digits after the point could be thousands.
+// sizeForm matches a size in the units of Kubernetes, with or without a B. It rejects three decimals, since the point
+// could then be a thousands separator.
 var sizeForm = regexp.MustCompile(`^(?i)([0-9]+(?:\.[0-9]{1,2})?) ?(?:([kmgt])(i?))?b?$`)
 
-// parseSize returns the bytes of a size such as 512MiB, 0 for "", or unreadable.
+// parseSize returns the bytes of a size such as 512MiB, 0 for "", or the constant unreadable.
 func parseSize(v string) int64 {
 	if v == "" {
 		return 0
@@ -51,13 +52,13 @@ func sizeText(bytes int64) string {
 // cgroupEvery is how often the limit of the cgroup is read, since a container can be resized while it runs.
 const cgroupEvery = 2 * time.Second
 
-// A memoryBound derives the node's bound and the settings of the Go runtime from --max-memory and the cgroup. One goroutine
-// uses it at a time.
+// A memoryBound derives the node's memory limit and the settings of the Go runtime from --max-memory and the cgroup. One
+// goroutine uses it at a time.
 type memoryBound struct {
 	bytes    int64 // 0 for none
-	given    bool  // by --max-memory, so the cgroup does not change it
+	given    bool  // bytes is from --max-memory, so the cgroup does not change it
 	cgroup   int64 // 0 for none
-	ceiling  int64 // GOMEMLIMIT, which stays if it is lower
+	ceiling  int64 // GOMEMLIMIT at startup; Go's memory limit is never raised above it
 	ballast  ballast
 	standing *standingWarnings
 	log      *slog.Logger
@@ -112,7 +113,7 @@ func (b *memoryBound) tuneRuntime() {
 	b.ballast = newBallast(b.bytes)
 }
 
-// follow applies a changed limit of the cgroup. If that cannot be read, the last one stays.
+// follow applies a change of the cgroup's memory limit. If the limit cannot be read, nothing changes.
 func (b *memoryBound) follow(resize func(bytes int64)) {
 	cgroup, err := cgroupLimit()
 	if err != nil || cgroup == b.cgroup {
@@ -128,8 +129,8 @@ func (b *memoryBound) follow(resize func(bytes int64)) {
 	}
 }
 
-// goLimit returns the part of the bound that the Go runtime may use. It does not count the binary and socket buffers, and
-// overshoots while a collection runs.
+// goLimit returns the part of maxMemory that the Go runtime may use. The runtime does not count the binary and socket
+// buffers, and overshoots its limit during a collection.
 func goLimit(maxMemory int64) int64 {
 	const binary = 24 << 20
 	return max(maxMemory/10*9-binary, maxMemory/8*5)

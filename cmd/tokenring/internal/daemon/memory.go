@@ -8,14 +8,14 @@ import (
 	"time"
 )
 
-// minGarbage is how many bytes of garbage a node makes at least before it collects them. It is also about
-// what a node needs beyond its buckets. Without it, a node with few buckets would collect a few megabytes ten
-// times a second, and spend a tenth of its time on that.
+// minGarbage is the least number of bytes allocated between two garbage collections, and so about the memory that a node
+// needs beyond its buckets. Without this minimum, a node with few buckets would collect ten times per second, and spend a
+// tenth of its time on that.
 const minGarbage = 64 << 20
 
-// newBallast makes the garbage collector wait for that: it waits until the heap has doubled. The ballast makes
-// the heap larger, but takes no memory, since nothing writes to it. It counts against Go's memory limit though, so
-// it is smaller under a bound of less than 1 GiB.
+// newBallast allocates a heap ballast of up to minGarbage. The collector runs when the heap has doubled, so a larger heap
+// makes it run less often. The ballast is never written, and so is not resident. It does count against Go's memory limit,
+// so it is smaller if maxMemory is below 1 GiB.
 func newBallast(maxMemory int64) ballast {
 	b := make(ballast, min(cmp.Or(maxMemory/16, minGarbage), minGarbage)/ballastPiece)
 	for i := range b {
@@ -34,14 +34,14 @@ func (b ballast) bytes() int { return len(b) * ballastPiece }
 
 const (
 	lookEvery = 10 * time.Second
-	// A node that allocates less than this between two looks is idle. A check takes some hundred bytes.
+	// A node that allocates fewer bytes than this within lookEvery is idle. A check takes some hundred bytes.
 	idleBelow = 10 << 20
-	// Less garbage than this is left where it is.
+	// Fewer unused bytes than this are not worth returning to the operating system.
 	worthwhile = 8 << 20
 )
 
-// run follows the cgroup, and returns memory to the system while the node is idle, until ctx ends. An idle node would make
-// minGarbage only after minutes, and keep all that it needed to start.
+// run tracks the cgroup's memory limit, and returns memory to the operating system while the node is idle, until ctx ends.
+// An idle node would otherwise not collect for minutes, and keep the garbage from its startup.
 func (b *memoryBound) run(ctx context.Context, resize func(bytes int64)) {
 	before := readMemory(b.ballast.bytes())
 	for cgroup, heap := time.Tick(cgroupEvery), time.Tick(lookEvery); ; {
@@ -60,12 +60,12 @@ func (b *memoryBound) run(ctx context.Context, resize func(bytes int64)) {
 	}
 }
 
-// isIdle reports whether the node has done little since the memory was read before, and has much to give back.
+// isIdle reports whether the node has allocated little since the earlier reading, and has much unused memory.
 func (m memory) isIdle(before memory) bool {
 	return m.allocated-before.allocated < idleBelow && m.unused() > max(worthwhile, m.live/4)
 }
 
-// memory is what the runtime says of the heap, in bytes.
+// memory has the runtime's heap statistics, in bytes.
 type memory struct{ allocated, objects, free, live, ballast uint64 }
 
 func readMemory(ballast int) memory {
@@ -79,8 +79,8 @@ func readMemory(ballast int) memory {
 	return m
 }
 
-// unused returns how much the heap has that nothing needs: garbage since the last collection, and what was
-// collected and not given back.
+// unused returns the bytes of garbage since the last collection, plus the free heap that was not yet returned to the
+// operating system.
 func (m memory) unused() uint64 {
 	return m.free + m.objects - min(m.objects, m.ballast+m.live)
 }

@@ -67,11 +67,12 @@ func (s *Settings) withCertificates() embedded.Config {
 	return c
 }
 
-// asFlags translates the fields that a message of the validator refers to.
+// asFlags replaces the names of Config fields in a validation error with those of the flags.
 var asFlags = strings.NewReplacer("on_failure: ", "", "RedisURL", "--redis-url", "Backend", "--backend", "Tokens", "--tokens",
 	"Keyring and PeerCerts", "--"+strings.Join(joinSettings, ", --"))
 
-// misfits replace the validator's message for some kinds of settings, so that it quotes the value as it was typed.
+// misfits has, by kind of setting, the end of the message "VALUE is not ...". It replaces the validator's message, so that
+// the value is quoted as it was typed.
 var misfits = map[string]string{"number": "a valid number", "duration": "a valid duration", "host": "a host", "size": "a valid size"}
 
 // validate returns the first error of the validator.

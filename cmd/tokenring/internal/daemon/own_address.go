@@ -6,11 +6,11 @@ import (
 	"slices"
 )
 
-// OwnAddresses returns where a node with these variables may listen, the most likely address first.
-// usual is the default. Variables do not show the command of the container: ratelimit listens at PORT,
+// OwnAddresses returns where a node with these variables may listen, the most likely address first. usual is the default.
+// There can be two addresses, since the variables do not show which command the container runs: ratelimit listens at PORT,
 // and serve ignores it.
 func OwnAddresses(environ []string, usual string) []string {
-	// With a faulty variable, the command that reads it does not run, so the errors do not matter.
+	// Errors are ignored: with an invalid variable, the node would not be running.
 	if own, _ := ownVariables(environ); own["http"].value != "" {
 		if host, port, err := net.SplitHostPort(own["http"].value); err == nil {
 			return []string{Dialable(host, port)}

@@ -15,8 +15,8 @@ import (
 	"github.com/tokenring/tokenring/input"
 )
 
-// ServeReference runs one node by the variables of envoyproxy/ratelimit until ctx ends.
-// It returns errors as Serve does.
+// ServeReference runs one node, configured by the variables of envoyproxy/ratelimit until ctx ends. It returns errors as
+// Serve does.
 func ServeReference(ctx context.Context, p Process) error {
 	format := cmp.Or(logFormat(noFlags(), withPrefix(p.Environ)), getenv(p.Environ, "LOG_FORMAT"))
 	return LogExit(jsonLogger(format, p.Stderr), loadAndServeReference(ctx, p))
@@ -71,7 +71,7 @@ func (r *reference) load(environ []string, hostname func() (string, error)) (Set
 	s.MetricsPath = r.metricsPath
 	service := r.envoy
 	s.Envoy = &service
-	// Health checks and Prometheus ask in plain text. TOKENRING_TLS_CERT encrypts their ports too, as with serve.
+	// Health checks and Prometheus use plain text. TOKENRING_TLS_CERT encrypts their ports too, as with serve.
 	s.PlainHTTP = all["tls-cert"].origin == "GRPC_SERVER_TLS_CERT"
 	if s.PlainHTTP && r.clientCA != "" {
 		service.Certified = certified(r.clientName)
@@ -79,7 +79,8 @@ func (r *reference) load(environ []string, hostname func() (string, error)) (Set
 	return s.atStart(all, hostname)
 }
 
-// collect returns the settings that were given as those of serve, and all settings.
+// collect returns the settings from TOKENRING_ variables as own. all adds those from the variables of
+// envoyproxy/ratelimit.
 func (r *reference) collect(environ []string) (own, all values, err error) {
 	own, err = ownVariables(environ)
 	if err != nil {
@@ -93,7 +94,8 @@ func (r *reference) collect(environ []string) (own, all values, err error) {
 	return own, all, nil
 }
 
-// values returns the settings of serve that the variables stand for. own are those that were given as such.
+// values translates the variables of envoyproxy/ratelimit into settings of serve. own has the settings from TOKENRING_
+// variables.
 func (r *reference) values(own values) (values, error) {
 	debug := cmp.Or(r.debug.host, "127.0.0.1")
 	if !r.mayDebug(own) {
@@ -128,13 +130,14 @@ func (r *reference) values(own values) (values, error) {
 	return all, nil
 }
 
-// mayDebug reports whether the debug port can be open where DEBUG_HOST says. Operators can change limits there, so
-// other machines need a token.
+// mayDebug reports whether the debug port may listen on DEBUG_HOST. Operators can change limits there, so other machines
+// need a token.
 func (r *reference) mayDebug(own values) bool {
 	return r.debug.host == "" || input.IsLoopback(r.debug.host) || own["tokens"].value != ""
 }
 
-// certified returns the check of a caller's certificate. Its authority was already checked in the handshake.
+// certified returns a function that requires a client certificate for name. The TLS handshake has already verified the
+// chain.
 func certified(name string) func(tls.ConnectionState) error {
 	return func(s tls.ConnectionState) error {
 		if len(s.PeerCertificates) == 0 {

@@ -24,13 +24,13 @@ func reportRefusal(r prometheus.Registerer, flag string, isRefused func() bool) 
 	}))
 }
 
-// reportAs calls reportRefusal for a watcher of secrets or settings, and returns that.
+// reportAs calls reportRefusal for a watcher of secrets or settings, and returns the watcher.
 func (w *watcher) reportAs(flag string, r prometheus.Registerer) *watcher {
 	reportRefusal(r, flag, w.refused.Load)
 	return w
 }
 
-// A reloadCounter counts the changes of limits by result, and remembers the last.
+// A reloadCounter counts the reloads of limits or Envoy rules by result, and records whether the last one failed.
 type reloadCounter struct {
 	*prometheus.CounterVec
 	refused atomic.Bool

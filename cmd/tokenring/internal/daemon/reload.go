@@ -8,7 +8,8 @@ import (
 	"sync"
 )
 
-// reloadOn reloads at each signal. A signal that has arrived during startup counts too. The returned function ends that.
+// reloadOn reloads at each signal. A signal that has arrived during startup counts too. The returned function stops the
+// reloading.
 func (s *Settings) reloadOn(signals <-chan os.Signal, watchers []*watcher, log *slog.Logger) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
@@ -37,8 +38,8 @@ func (s *Settings) reload(watchers []*watcher, log *slog.Logger) {
 	log.Info("reload finished")
 }
 
-// watchSettings returns the watcher of the settings file, or nil if there is none that can be read again. Settings change only
-// by a restart, so the watcher finds out early whether that would fail.
+// watchSettings returns the watcher of the settings file, or nil if there is none that can be read again. Settings change
+// only by a restart, so the watcher finds out early whether a restart would fail.
 func (s *Settings) watchSettings(log *slog.Logger) *watcher {
 	path := s.given[ConfigName].value
 	if !canReread(path) {

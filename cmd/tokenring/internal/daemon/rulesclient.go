@@ -94,7 +94,7 @@ func (c *rulesClient) apply(domains []*rules.Domain) error {
 	return nil
 }
 
-// passTo has these rules and all later ones used by a node.
+// passTo delivers the current rules, and all later ones, to r.
 func (c *rulesClient) passTo(r *rulesReader) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -106,15 +106,15 @@ func (c *rulesClient) passTo(r *rulesReader) {
 
 // xdsCertificates are for the connection with the xDS server. They are read again when their files change.
 type xdsCertificates struct {
-	host, name string  // to which the client connects, and which must be in the server's certificate
-	files      []given // the certificate and its key, the authority, or all three
+	host, name string  // the host to dial, and the name that the server's certificate must have
+	files      []given // the certificate and its key, the CA certificate, or all three
 	sum        [sha256.Size]byte
 	current    atomic.Pointer[xdsIdentity]
 }
 
 type xdsIdentity struct {
 	own         tls.Certificate // empty if the server needs none
-	authorities *x509.CertPool  // nil for those of the system
+	authorities *x509.CertPool  // nil for the system's CAs
 }
 
 func (r *reference) newXDSCertificates() (*xdsCertificates, error) {
@@ -141,7 +141,7 @@ func (r *reference) newXDSCertificates() (*xdsCertificates, error) {
 	return c, c.replace(data)
 }
 
-// replace takes the contents of the files into use. If it returns an error, what was in use stays.
+// replace parses the contents of the files and switches to them. After an error, the previous certificates stay in use.
 func (c *xdsCertificates) replace(data [][]byte) error {
 	next := &xdsIdentity{}
 	if len(data) > 1 {
@@ -172,7 +172,7 @@ func (c *xdsCertificates) watch(log *slog.Logger) *watcher {
 	return watchSecrets("certificates", paths, c.sum, log, c.replace, func() []any { return []any{"for", "the xDS server"} })
 }
 
-// config returns the TLS settings. The library would take the authorities only once, so verify takes its place.
+// config returns the TLS settings. tls.Config.RootCAs cannot be reloaded, so verify replaces the built-in verification.
 func (c *xdsCertificates) config() *tls.Config {
 	return &tls.Config{
 		MinVersion:           tls.VersionTLS12,

@@ -84,8 +84,7 @@ func (s *Settings) watchGossipKeys(log *slog.Logger) *watcher {
 		func() []any { return []any{"file", s.GossipKeys} })
 }
 
-// loadTLS reads the certificate for clients, and the authority that signs the certificates of trusted
-// callers.
+// loadTLS reads the certificate for clients, and the CA that signs the certificates of trusted callers.
 func (s *Settings) loadTLS(all values) error {
 	names := []string{"tls-cert", "tls-key"}
 	if s.TLSClientCA != "" {

@@ -137,8 +137,8 @@ func serve(ctx context.Context, s Settings, p Process, log *slog.Logger) error {
 func (s *Settings) config(log *slog.Logger) (embedded.Config, error) {
 	c := s.withCertificates()
 	c.Registry, c.Logger = prometheus.NewRegistry(), log
-	// A quarter of the files that this process may open is left for connections with other nodes. Without
-	// them, the others would take this node for dead.
+	// A quarter of the files that this process may open is left for connections with other nodes. Without those
+	// connections, its peers would consider this node dead.
 	c.MaxConns = min(c.MaxConns, openFiles()/4*3)
 	if c.MaxConns < s.MaxConns && s.MaxConns != nodeDefaults.MaxConns {
 		s.standing.set("--max-conns", log, func(log warner) {
@@ -187,8 +187,8 @@ func (s *Settings) listen(ports *embedded.Ports) error {
 	return nil
 }
 
-// listenUnix listens on a Unix socket. A process that was killed leaves its socket behind, which is removed if
-// nobody answers there.
+// listenUnix listens on a Unix socket. A process that was killed leaves its socket behind, which is removed if nothing
+// listens on it.
 func listenUnix(path string) (net.Listener, error) {
 	const longest = 107 // bytes, on Linux
 	if len(path) > longest {
@@ -213,7 +213,7 @@ func listenUnix(path string) (net.Listener, error) {
 	return net.Listen("unix", path)
 }
 
-// whyNotListen adds what helps to an error of net.Listen.
+// whyNotListen adds the remedy to an error of net.Listen.
 func whyNotListen(err error) error {
 	if errors.Is(err, fs.ErrPermission) {
 		return fmt.Errorf("%w: a port below 1024 needs root, or the capability CAP_NET_BIND_SERVICE", err)

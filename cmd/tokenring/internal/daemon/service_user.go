@@ -15,8 +15,8 @@ const (
 	serviceDir  = "/etc/tokenring/"
 )
 
-// unreadableByService returns warnings about a settings file of the package, and the files that it names, if the service cannot read
-// them. Operators validate them as root, who can.
+// unreadableByService returns warnings about a settings file of the package, and the files that it names, if the service
+// cannot read them. Operators validate as root, and so would not notice.
 func (s *Settings) unreadableByService(config string) []*limits.FileError {
 	abs, err := filepath.Abs(config)
 	if err != nil || !strings.HasPrefix(abs, serviceDir) {

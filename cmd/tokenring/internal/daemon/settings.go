@@ -26,7 +26,7 @@ type Settings struct {
 	Admin         string
 	Metrics       string // "" for none
 	Peer          string
-	Drain         time.Duration // how long the node still answers after it has handed over its buckets
+	Drain         time.Duration // how long the node keeps serving after it has handed over its buckets
 	RequireSecure bool
 	LogLevel      slog.Level
 	LogJSON       bool
@@ -35,7 +35,7 @@ type Settings struct {
 	DataDir     string
 	DefaultData string
 	LimitsFile  string
-	EnvoyConfig string // or that of a directory
+	EnvoyConfig string // may also be a directory
 	TokensFile  string
 	GossipKeys  string
 	PeerCert    string
@@ -47,7 +47,7 @@ type Settings struct {
 
 	EnvoyCallers []netip.Prefix // nil for loopback and private networks
 
-	// Only the variables of envoyproxy/ratelimit set the next ones.
+	// Only the variables of envoyproxy/ratelimit set the following fields.
 	MergeDomains bool              // the files for Envoy may share a domain
 	AwaitRules   bool              // without valid files for Envoy, the node starts nevertheless and waits for them
 	client       *rulesClient      // gets the rules for Envoy from an xDS server; nil if they are in files
@@ -57,11 +57,11 @@ type Settings struct {
 	memoryGiven  bool              // MaxMemory was set, so the limit of the cgroup does not count
 	standing     *standingWarnings // nil unless the node runs
 	withoutValue []string          // flags and variables that were given, but empty
-	unusedData   given             // the setting data, if the node stays in DefaultData
+	unusedData   given             // the configured data directory, if chooseData has kept DefaultData instead
 
-	// Only a node that starts has the next ones.
+	// Only a node that starts has the following fields.
 	given                       values
-	collect                     func() (values, error) // reads given again
+	collect                     func() (values, error) // reads the flags, variables and settings file again
 	hostname                    func() (string, error)
 	limitsRefusal, rulesRefusal error // why the limits file or the files for Envoy cannot be used
 	ruleFiles                   ruleFiles
@@ -115,7 +115,7 @@ var settings = []setting{
 			" each key's owner directly; must be the same on all nodes",
 		set: func(s *Settings, v string) error {
 			s.RESPPlacement = v
-			if v == "" { // which a Config takes for the default
+			if v == "" { // embedded.Config would treat it as the default
 				return errors.New("it is empty: expected hash or slot")
 			}
 			return nil

@@ -22,7 +22,7 @@ const (
 	envPrefix  = "TOKENRING_"
 )
 
-// The variables of the client commands. A node ignores them, since both often run in one container.
+// The variables of the client commands. A node ignores them, since the node and the commands often run in one container.
 const (
 	TokenVariable = envPrefix + "TOKEN"
 	CAVariable    = envPrefix + "CA"
@@ -65,7 +65,7 @@ func CheckSettings(path string, data []byte) (warnings []*limits.FileError, err 
 	if err != nil {
 		return nil, err
 	}
-	// The node may run on another machine, so the name of this one is irrelevant.
+	// The node may run on another machine, so the local host name is irrelevant.
 	s, err := Settings{}.with(all, func() (string, error) { return "host", nil })
 	if err != nil {
 		return nil, err
@@ -146,7 +146,7 @@ func fromEnvironment(environ []string) (values, error) {
 			// ${NAME} in a compose file makes an empty variable if NAME is not set. It must not count as
 			// false, since the operator may have meant true.
 			return nil, fmt.Errorf("%s: is empty: expected true or false, or remove the variable", name)
-		case value == "", name == TokenVariable, name == CAVariable: // not set, or only for commands that ask nodes
+		case value == "", name == TokenVariable, name == CAVariable: // not set, or only for commands that call nodes
 		case unprefixed[name] != "":
 			bare[unprefixed[name]] = given{value, name}
 		case !strings.HasPrefix(name, envPrefix):
@@ -195,8 +195,8 @@ var (
 	servicePort     = regexp.MustCompile(`^[A-Z0-9_]+_PORT=(tcp|udp|sctp)://`)
 )
 
-// setByKubernetes reports whether Kubernetes has set a variable, because there is a service whose name the
-// Variable begins with. Such a variable is no setting, even if that service is called tokenring.
+// setByKubernetes reports whether a variable is one that Kubernetes injects for a Service, such as TOKENRING_SERVICE_HOST.
+// Such a variable is not a setting, despite its prefix.
 func setByKubernetes(name, value string) bool {
 	return serviceVariable.MatchString(name) || servicePort.MatchString(name+"="+value)
 }
@@ -278,8 +278,8 @@ func suggestField(field string) string {
 	return "expected a flag of serve without its dashes"
 }
 
-// longestList is the size of the longest list in bytes. With aliases, a file of some kilobytes could have a
-// list of gigabytes.
+// longestList is the size of the longest list in bytes. With YAML aliases, a file of some kilobytes could have a list of
+// gigabytes.
 const longestList = 1 << 20
 
 // fromNode returns a value of the settings file as the text that a flag would have. list allows a sequence.

@@ -10,7 +10,7 @@ import (
 	"github.com/tokenring/tokenring/input"
 )
 
-// A warner receives warnings with pairs of a name and a value. It is a logger, or notes.
+// A warner receives warnings with pairs of a name and a value. *slog.Logger and *notes implement it.
 type warner interface {
 	Warn(text string, pairs ...any)
 	Error(text string, pairs ...any)
@@ -22,7 +22,8 @@ type standingWarnings struct {
 	rules sync.Map // a func(warner) for each subject
 }
 
-// set logs the warnings of a rule, which replaces the earlier one for its subject. The rule runs again for each list, concurrently.
+// set runs rule, a function that emits the current warnings about a subject, and logs them. It stores rule in place of the
+// subject's earlier one. Each call of list runs the rule again, possibly concurrently.
 func (s *standingWarnings) set(subject string, log *slog.Logger, rule func(warner)) {
 	if s != nil {
 		s.rules.Store(subject, rule)

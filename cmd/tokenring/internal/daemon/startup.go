@@ -41,7 +41,8 @@ func loadAtStart(flags *pflag.FlagSet, p Process) (Settings, error) {
 	return s.atStart(all, p.Hostname)
 }
 
-// withoutFallbacks returns the settings other than those whose files have a last good version.
+// withoutFallbacks returns the settings without the limits file and the Envoy rules, whose errors need not prevent a
+// start: see fallBack.
 func (all values) withoutFallbacks() values {
 	others := maps.Clone(all)
 	delete(others, "limits")

@@ -26,7 +26,7 @@ func setOneOf(to *string, v string, allowed ...string) error {
 	return nil
 }
 
-// setOptional is set for a setting that may also be empty.
+// setOptional accepts an empty value, and passes any other to set.
 func setOptional(to *string, v string, set func(*string, string) error) error {
 	if v == "" {
 		*to = ""
@@ -100,7 +100,8 @@ func setPrefixes(to *[]netip.Prefix, v string) (err error) {
 	return err
 }
 
-// setCallers is setPrefixes for a list whose default is no list. So one without entries could be taken for it.
+// setCallers is like setPrefixes, but rejects a value without entries, such as ",", which would silently select the
+// default networks.
 func setCallers(to *[]netip.Prefix, v string) error {
 	if err := setPrefixes(to, v); err != nil {
 		return err

@@ -14,7 +14,7 @@ import (
 	"github.com/tokenring/tokenring/transport/envoy/xds"
 )
 
-// A reference has what the environment variables of envoyproxy/ratelimit say. That is the reference server of
+// A reference has the settings from the environment variables of envoyproxy/ratelimit, the reference implementation of
 // Envoy's rate limit service.
 type reference struct {
 	http, grpc, debug hostPort
@@ -28,7 +28,7 @@ type reference struct {
 	root, subdirectory, below string // the files with rules are at root/subdirectory/below
 
 	envoy                           envoy.Config // without Callers and Certified
-	responseHeaders, requestHeaders bool         // with false, envoy must have no such headers
+	responseHeaders, requestHeaders bool         // if false, readReference clears these headers in the field envoy
 	merge                           bool
 	level                           slog.Level
 	json                            bool
@@ -77,7 +77,7 @@ var referenceVariables = []referenceVariable{
 	{"RUNTIME_ROOT", "/srv/runtime_data/current", func(r *reference, v string) error { r.root = v; return nil }},
 	{"RUNTIME_SUBDIRECTORY", "", func(r *reference, v string) error { r.subdirectory = v; return nil }},
 	{"RUNTIME_APPDIRECTORY", "config", func(r *reference, v string) error { r.below = v; return nil }},
-	// Names that begin with a dot never count, and every change does.
+	// These two are only validated: dot files are always ignored, and all changes are always watched.
 	{"RUNTIME_IGNOREDOTFILES", "false", func(_ *reference, v string) error { return setSwitch(new(bool), v) }},
 	{"RUNTIME_WATCH_ROOT", "true", func(_ *reference, v string) error { return setSwitch(new(bool), v) }},
 	{"MERGE_DOMAIN_CONFIG", "false", func(r *reference, v string) error { return setSwitch(&r.merge, v) }},
@@ -145,8 +145,8 @@ func isIgnored(name string) bool {
 	})
 }
 
-// readReference reads the variables of envoyproxy/ratelimit. All others are ignored, since a pod has many. An empty
-// one counts as not set, except for the name of a directory, which may be left out of the path.
+// readReference reads the variables of envoyproxy/ratelimit. All others are ignored, since a pod has many. An empty one
+// counts as not set, except for RUNTIME_APPDIRECTORY, which is then left out of the path.
 func readReference(environ []string) (*reference, error) {
 	r, given := &reference{}, map[string]string{}
 	for _, e := range environ {
@@ -211,7 +211,7 @@ func setRatio(to *float64, v string) error {
 	return nil
 }
 
-// levels are the levels of envoyproxy/ratelimit. It has more than slog.
+// levels maps the log levels of envoyproxy/ratelimit to the fewer levels of slog.
 var levels = map[string]slog.Level{
 	"panic": slog.LevelError, "fatal": slog.LevelError, "error": slog.LevelError, "warn": slog.LevelWarn,
 	"warning": slog.LevelWarn, "info": slog.LevelInfo, "debug": slog.LevelDebug, "trace": slog.LevelDebug,

@@ -28,19 +28,19 @@ const watchEvery = 200 * time.Millisecond
 // A watcher reads a group of files again when one of them changes.
 type watcher struct {
 	paths    []string
-	list     func() ([]string, error) // finds the paths before each look; nil if they stay the same
+	list     func() ([]string, error) // finds the paths before each poll; nil if they stay the same
 	onChange func(data [][]byte)      // gets the new contents of all files
 	onError  func(error)              // gets the reason if the files cannot be read, once until it changes
-	onLook   func()                   // is called after each look at the files; may be nil
+	onLook   func()                   // is called after each poll; may be nil
 
-	mu     sync.Mutex        // held during a look; guards paths and what follows
+	mu     sync.Mutex        // held during a poll; guards paths and what follows
 	read   []os.FileInfo     // state of the files when they were read last
 	sum    [sha256.Size]byte // of the contents that were read last
-	seen   []os.FileInfo     // state of the files at the last look
+	seen   []os.FileInfo     // state of the files at the last poll
 	failed string            // the last error, or "" if the files could be read since
-	doubt  string            // an error that only the last look has met, or ""
+	doubt  string            // an error that only the last poll has met, or ""
 
-	refused atomic.Bool // the last change of some secrets or of the settings is refused
+	refused atomic.Bool // the latest contents are invalid; only for secrets and the settings file
 
 	cancel  context.CancelFunc
 	running sync.WaitGroup
@@ -93,10 +93,10 @@ func (w *watcher) Reload() {
 	defer w.mu.Unlock()
 	w.read, w.sum, w.failed = nil, [sha256.Size]byte{}, ""
 	w.look()
-	w.look() // the first may only have noted the state of the files
+	w.look() // files are read only once two polls have seen the same state
 }
 
-// look reads the files if one has changed since they were read, and none has changed since the last look.
+// look polls once. It reads the files if one has changed since they were read, and none has changed since the last poll.
 // Otherwise a program may still be writing, and half of a file can be a valid file too.
 func (w *watcher) look() {
 	infos, err := w.find()
@@ -121,7 +121,7 @@ func (w *watcher) look() {
 		return
 	}
 	if after, err := stat(w.paths); err != nil || !slices.EqualFunc(after, infos, unchanged) {
-		return // a file has changed meanwhile, so the next looks decide
+		return // a file has changed meanwhile, so the next polls decide
 	}
 	w.failed, w.read = "", infos
 	if sum := sumOf(data...); sum != w.sum {
@@ -180,8 +180,8 @@ func unchanged(a, b os.FileInfo) bool {
 	return os.SameFile(a, b) && a.ModTime().Equal(b.ModTime()) && a.Size() == b.Size()
 }
 
-// unreadable reports why the files cannot be read, unless it has just done so. In a directory, two looks must
-// meet the error: between them a file may be deleted, or Kubernetes may replace the links of a ConfigMap.
+// unreadable reports why the files cannot be read, unless it has just done so. In a directory, two polls must meet the
+// error: between them a file may be deleted, or Kubernetes may replace the links of a ConfigMap.
 func (w *watcher) unreadable(err error) {
 	w.seen, w.read = nil, nil
 	if w.list != nil && err.Error() != w.doubt {
@@ -190,7 +190,7 @@ func (w *watcher) unreadable(err error) {
 	}
 	if err.Error() != w.failed {
 		w.failed = err.Error()
-		w.sum = [sha256.Size]byte{} // so that the refusal ends even if the files return unchanged
+		w.sum = [sha256.Size]byte{} // so that onChange clears the error even if the files come back unchanged
 		w.onError(err)
 	}
 }
@@ -230,8 +230,8 @@ func (s *Settings) watchers(r *limits.Registry, metrics prometheus.Registerer, l
 	return all
 }
 
-// watchSecrets returns a watcher that passes changed files to replace. If replace returns an error, the
-// secrets in use stay as they are. state returns attributes that describe these in the log.
+// watchSecrets returns a watcher that passes changed files to replace. If replace returns an error, the secrets in use
+// stay as they are. state returns attributes that describe the secrets in the log.
 func watchSecrets(what string, paths []string, sum [sha256.Size]byte, log *slog.Logger,
 	replace func([][]byte) error, state func() []any,
 ) *watcher {
@@ -259,15 +259,15 @@ type limitsReader struct {
 	reloads  *reloadCounter
 	log      *slog.Logger
 	standing *standingWarnings
-	applied  []byte // the contents that were read last without a fault
+	applied  []byte // the contents that were last applied
 
 	current func() *limits.Set
-	// obstacle is the limit for whose billed usage the file is refused, as it was then, or nil. A command that discards the usage
-	// edits that limit, and the file is then read again.
+	// obstacle is nil unless the file was refused because it would erase a limit's billed usage. It is then that limit's
+	// entry at the time. A command with --discard-usage changes the entry, which triggers another reload.
 	obstacle atomic.Pointer[limits.Entry]
 }
 
-// awaitDiscard sets the obstacle from the result of a reload.
+// awaitDiscard records in f.obstacle the limit whose billed usage has blocked a reload, if any.
 func (f *limitsReader) awaitDiscard(result error) {
 	f.obstacle.Store(nil)
 	if refusal, ok := errors.AsType[*limits.BilledUsageError](result); ok {
@@ -275,7 +275,8 @@ func (f *limitsReader) awaitDiscard(result error) {
 	}
 }
 
-// isObstacleEdited reports whether the file may be accepted now, although it has not changed.
+// isObstacleEdited reports whether the limit that blocked the last reload has changed, so that the same file may be
+// accepted now.
 func (f *limitsReader) isObstacleEdited() bool {
 	was := f.obstacle.Load()
 	if was == nil {
@@ -326,8 +327,8 @@ func logFaults(log *slog.Logger, message string, err error) {
 	}
 }
 
-// isCutShort reports whether a file ends within a line of its former contents. It may be valid all the same: 1000/month
-// becomes 1000/m, and the usage is gone a minute later.
+// isCutShort reports whether data is the previous file truncated in the middle of a line. Such a file may still be valid:
+// 1000/month becomes 1000/m, and the usage is gone a minute later.
 func isCutShort(data, before []byte) bool {
 	rest, isPrefix := bytes.CutPrefix(before, data)
 	restOfLine, _, hadLineEnd := bytes.Cut(rest, []byte("\n"))

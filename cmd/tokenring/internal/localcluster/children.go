@@ -34,9 +34,9 @@ type Cluster struct {
 	Stdout, Stderr io.Writer
 	// Log is nil unless the nodes log JSON. Their lines then get no prefix, and those of the cluster go here.
 	Log *slog.Logger
-	// Reloads gets SIGHUP, which is passed on once the nodes are ready: one that has only just started would die of it.
+	// Reloads gets SIGHUP, which is passed on once the nodes are ready: it would kill a node that has no handler yet.
 	Reloads <-chan os.Signal
-	// HungUp reports whether that signal came from closing the terminal, which stops the nodes. It is nil without a terminal.
+	// HungUp reports whether a SIGHUP came from closing the terminal, which stops the nodes. It is nil without a terminal.
 	HungUp func() bool
 
 	children []*child
@@ -79,8 +79,7 @@ func (l *Cluster) Run(ctx context.Context) error {
 	return l.watch(ctx)
 }
 
-// PortsFree returns an error if a port is in use. Otherwise another process could answer there in place of a
-// node.
+// PortsFree returns an error if a port is in use. Otherwise another process could respond there in place of a node.
 func (l *Cluster) PortsFree() error {
 	for _, n := range l.Nodes {
 		for _, addr := range []string{n.HTTP, n.GRPC, n.Admin, n.Gossip, n.Peer} {

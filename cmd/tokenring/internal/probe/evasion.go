@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// evasions returns a finding for each kind of forgery that the site has been shown to believe.
+// evasions returns a finding for each kind of forged header that got another bucket or limit.
 func (p *probe) evasions() (found []Finding) {
 	for _, f := range p.forgeries {
 		known := slices.ContainsFunc(found, func(other Finding) bool { return other.Code == f.evasion.code })
@@ -44,7 +44,7 @@ func (p *probe) suspect() *forgery {
 	return nil
 }
 
-// trialsOf returns the round that has tested a suspicion of f, or nil.
+// trialsOf returns the responses of the extra round that retested f against plain requests, or nil if there was none.
 func (p *probe) trialsOf(f *forgery) responses {
 	forged := p.responses.of(f)
 	if len(forged) <= trials {
@@ -61,7 +61,8 @@ func (p *probe) winsTrials(f *forgery) bool {
 	if len(beside) == 0 || forged.any(p.isRefused) || !forged.any(response.isAllowed) {
 		return false
 	}
-	// A bucket that is full again within a round is found new or used by chance. Plain requests then repeat their numbers.
+	// A bucket that is full again within a round is found new or used by chance. Plain requests then show the same
+	// remaining tokens repeatedly.
 	isSteady := func(l Limit) bool {
 		s := p.series(l, beside)
 		return !math.IsInf(s.possibleRefill(), 1) || s.neededRefill() <= 1
@@ -74,7 +75,8 @@ func (p *probe) winsTrials(f *forgery) bool {
 	})
 }
 
-// getsOtherLimit reports whether forged requests, and no plain one before or after them, got other numbers for a limit.
+// getsOtherLimit reports whether forged requests, and no plain one before or after them, got another capacity or window
+// for a limit.
 func (p *probe) getsOtherLimit(f *forgery) bool {
 	forged, plain := p.responses.of(f), p.responses.of(nil)
 	if len(forged) == 0 || !plain.inRounds(forged[0].round+1, p.rounds).any(response.hasLimits) {
@@ -88,7 +90,7 @@ func (p *probe) getsOtherLimit(f *forgery) bool {
 }
 
 // getsOtherBucket reports whether the plain requests can be from one bucket, but not together with the forged ones. It
-// needs the trials, since a single forged request may have reached a node outside the cluster.
+// needs the extra round of trialsOf, since a single forged request may have reached a node outside the cluster.
 func (p *probe) getsOtherBucket(f *forgery) bool {
 	round := p.trialsOf(f)
 	return slices.ContainsFunc(p.judgedLimits(), func(l Limit) bool {

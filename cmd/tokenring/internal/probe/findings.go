@@ -54,7 +54,7 @@ var (
 	forgeriesIgnored = &kind{"forgeries_ignored", Limited, "The forged headers changed nothing.", nil}
 )
 
-// Findings of a site that is not.
+// Findings of a site that is not limited.
 var (
 	unchecked = &kind{"unchecked", NotLimited, "%d of %d requests passed without a check.", slices.Concat(failsOpen, []string{
 		"The key's owner responds too late. Run tokenring members.", oneServer,

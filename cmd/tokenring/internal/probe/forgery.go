@@ -15,7 +15,7 @@ import (
 // A forgery is a set of headers with which a client might get another bucket or plan.
 type forgery struct {
 	name    string // for the report; it has no value that the user gave
-	evasion *kind  // the finding if the site believes it
+	evasion *kind  // the finding if the site trusts the headers
 	header  func() http.Header
 }
 
@@ -37,7 +37,8 @@ func forgeries(own http.Header) []*forgery {
 	return append(all, given)
 }
 
-// forgedAddress has a new address for each request. It is from the range for benchmarks, so no real client loses a token.
+// forgedAddress has a new address for each request. The addresses are from 198.18.0.0/15, which is reserved for
+// benchmarks, so no real client loses a token.
 func forgedAddress(names ...string) *forgery {
 	var next atomic.Uint32
 	next.Store(rand.Uint32()) // an earlier probe has used other addresses

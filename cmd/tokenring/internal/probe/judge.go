@@ -79,7 +79,8 @@ func (p *probe) judgeSilence() []Finding {
 	return neverDenied.found(p.sent, p.elapsed.Seconds())
 }
 
-// judgeUnchecked judges requests that no owner has decided. Those of one moment may only show a stall.
+// judgeUnchecked judges requests that were degraded, or passed without a check. If they are few or all in one round, a
+// node may only have stalled briefly.
 func (p *probe) judgeUnchecked(some responses) []Finding {
 	lasts := len(some) >= 3 && some[0].round != some[len(some)-1].round
 	failsClosed := some.any(response.isDenied) || some.any(response.isServerError)
@@ -124,8 +125,8 @@ func (p *probe) judgeDenials() []Finding {
 	return deniedAfter.found(p.responses.count(passed))
 }
 
-// judgedLimits returns the limits of plain requests. A slot is released too soon to be seen, so concurrency limits are left out
-// if there are others.
+// judgedLimits returns the limits of plain requests. A concurrency slot is released too soon to be seen, so concurrency
+// limits are left out if there are others.
 func (p *probe) judgedLimits() []Limit {
 	all := p.responses.of(nil).limits()
 	if lasting := slices.DeleteFunc(slices.Clone(all), func(l Limit) bool { return l.Concurrent }); len(lasting) > 0 {
@@ -141,7 +142,7 @@ func (p *probe) judgeLimit(s series) []Finding {
 	ignoresDenials := passedEmpty.refutesOneBucket() && len(passedEmpty.responses) > trials && !p.responses.any(response.isDenied)
 	fewest, most := s.span()
 	_, mostAtEnd := s.part(s.inRounds(p.rounds, p.rounds)).span()
-	// A bucket that has emptied without counting down has had its headers replaced by stored ones.
+	// If the bucket became empty although the remaining tokens never fell, the earlier headers came from a cache.
 	hintsAtCache := func(r response) bool { return r.silentCache || s.level(r).left < fewest }
 	mayBeCopies := fewest == most && s.any(hintsAtCache)
 	switch {

@@ -5,7 +5,7 @@
 //
 //   - Other traffic can only lower that number. A number that rises or repeats therefore needs a refill, and if the limit
 //     cannot have refilled that much, there are several buckets.
-//   - A forged address that the site believes gets a full bucket every time. One that gets a used bucket was ignored.
+//   - A forged address that the site trusts gets a full bucket every time. One that gets a used bucket was ignored.
 //
 // Both "limited" and "not limited" need evidence. Without it, the verdict is Unknown.
 package probe
@@ -26,7 +26,7 @@ const (
 	// Timeout bounds a whole probe.
 	Timeout = 25 * time.Second
 
-	trials        = 5  // forged requests that test a suspicion, beside as many plain ones
+	trials        = 5  // forged requests in the round that retests a forgery, mixed with as many plain ones
 	maxConcurrent = 16 // requests in a round
 
 	// A small server drops connections beyond its listen backlog, and they arrive a second later, after a refill. So only this
@@ -100,7 +100,7 @@ func (p *probe) gather(ctx context.Context) {
 	}
 }
 
-// exhaust sends rounds until a request is denied, if the user has asked for that. It spares a site that fails.
+// exhaust sends rounds until a request is denied, if the user has asked for that. It stops at a server error.
 func (p *probe) exhaust(ctx context.Context) {
 	for p.lacksDenial() && p.canSend() && !p.responses.any(response.isServerError) {
 		spare := (p.MaxRequests - p.sent) / 4 // the forged requests may have to follow

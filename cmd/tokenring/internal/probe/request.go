@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// A body is read so that the site does not see a client that gives up, but no further than this.
+// The response body is read, within these bounds, so that the site does not see an aborted request.
 const (
 	maxBody     = 1 << 20
 	maxBodyTime = 200 * time.Millisecond

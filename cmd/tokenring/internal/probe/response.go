@@ -12,11 +12,11 @@ import (
 // maxLimits is the most limits that are read from one response.
 const maxLimits = 32
 
-// A Limit is a limit as the headers describe it. Another plan makes it another Limit.
+// A Limit is a limit as the headers describe it. Plans with different parameters count as different Limits.
 type Limit struct {
 	Name       string `json:"name"` // empty if the headers have none, as Envoy's
 	Capacity   int64  `json:"capacity"`
-	Window     int64  `json:"window_seconds,omitempty"` // to refill an empty bucket, rounded up
+	Window     int64  `json:"window_seconds,omitempty"` // seconds to refill an empty bucket, rounded up
 	Concurrent bool   `json:"concurrent,omitempty"`
 }
 
@@ -24,7 +24,7 @@ type Limit struct {
 type level struct {
 	Limit
 	left      int64 // tokens
-	moreAfter int64 // seconds, rounded up; 0 if unknown
+	moreAfter int64 // seconds until there are more tokens, rounded up; 0 if unknown
 }
 
 // A response is what a probe keeps of an HTTP response.
@@ -59,7 +59,8 @@ func (r response) hasTokens() bool {
 	return r.hasLimits() && !slices.ContainsFunc(r.levels, func(v level) bool { return v.left == 0 })
 }
 
-// levelOf returns the lowest level of a limit. An application's cache, or a check in two places, adds an older one.
+// levelOf returns the state of a limit with the fewest tokens. A response can also have an older state, from an
+// application's cache or from a check in two places.
 func (r response) levelOf(l Limit) (lowest level, found bool) {
 	for _, v := range r.levels {
 		if v.Limit == l && (!found || v.left < lowest.left) {

@@ -38,8 +38,8 @@ func (s series) span() (fewest, most int64) {
 	return fewest, most
 }
 
-// neededRefill returns a lower bound on the tokens that one bucket must have gained. It takes one to leave the same number
-// twice, and it takes the difference to have more than in an earlier round.
+// neededRefill returns a lower bound on the tokens that one bucket must have gained. Each repeated count of remaining
+// tokens needs one refilled token, and a count above that of an earlier round needs the difference.
 func (s series) neededRefill() int64 {
 	var repeats, rise int64
 	seen := map[int64]bool{}
@@ -74,7 +74,7 @@ func (s series) possibleRefill() float64 {
 	for _, r := range s.responses {
 		moreAfter := float64(s.level(r).moreAfter)
 		if r.denied && moreAfter > math.Ceil(window/capacity) && moreAfter <= seconds+1 {
-			return unbounded // a lock may have ended
+			return unbounded // a lockout may have ended
 		}
 		if !r.denied {
 			soonest, latest = min(soonest, moreAfter), max(latest, moreAfter)
@@ -104,8 +104,9 @@ func (s series) refutesOneBucket() bool {
 	return float64(needed) > s.possibleRefill() && needed > max(s.tolerance(), 1)
 }
 
-// provesOneBucket reports whether the tokens fell with nearly every request. Other traffic leaves gaps between the numbers, into
-// which those of a second bucket could fall by chance, so it takes more requests.
+// provesOneBucket reports whether the tokens fell with nearly every request. Other traffic leaves gaps between the counts
+// of remaining tokens, into which the counts of a second bucket could fall by chance, so the proof then needs more
+// requests.
 func (s series) provesOneBucket() bool {
 	const firstRounds, enough = 3, 2 * trials
 	needed, allowed := s.neededRefill(), s.count(response.isAllowed)
@@ -134,7 +135,7 @@ func (s series) highestCost() int64 {
 	return s.limit.Capacity - most
 }
 
-// fallsBy reports whether the tokens fell by at least so many for each allowed request.
+// fallsBy reports whether the tokens fell by at least cost for each allowed request.
 func (s series) fallsBy(cost int64) bool {
 	fewest, most := s.span()
 	return most-fewest >= cost*int64(s.count(response.isAllowed)-1)
@@ -167,12 +168,14 @@ func (s series) followsRate() bool {
 	return true
 }
 
-// countsDown reports whether at least so many requests were allowed, and nothing else changed the bucket.
+// countsDown reports whether the number of allowed requests reaches least, and no refill or other traffic changed the
+// bucket.
 func (s series) countsDown(least int) bool {
 	return s.count(response.isAllowed) >= least && s.neededRefill() == 0 && s.gaps() == 0
 }
 
-// gaps returns how many requests of others it takes to explain the numbers. The smallest step is taken for the cost of one.
+// gaps returns how many requests of other clients would explain the skipped counts of remaining tokens. The smallest step
+// between two counts is taken as the cost of a request.
 func (s series) gaps() int64 {
 	var left []int64
 	for _, r := range s.responses {

@@ -40,7 +40,8 @@ const (
 // nameFile has the name of the cluster. The operator changes it after tokenring rename.
 const nameFile = caDir + "/cluster"
 
-// protectFile exists if new hosts get protectSetting. The settings of earlier hosts cannot tell, since they may be moved away.
+// protectFile exists if new hosts get protectSetting. The choice cannot be read from the settings of earlier hosts, whose
+// directories may have been moved away.
 const protectFile = caDir + "/protect-usage"
 
 // The names of the CAs' files in caDir, without .crt and .key.

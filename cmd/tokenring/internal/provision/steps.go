@@ -32,7 +32,7 @@ The certificates expire on %s. Renew them with --renew.
 
 func (c *cluster) firstSteps(hosts []host) string {
 	first := hosts[0]
-	admin := input.ShellWord(first.at(adminPort)) // in TOKENRING_ADMIN, it would also be the listen address of a later serve
+	admin := input.ShellWord(first.at(adminPort)) // for --admin: a later serve would take TOKENRING_ADMIN as its listen address
 	url := "https://" + first.at(httpPort) + "/v1/check?limit=api&key=test"
 	return fmt.Sprintf(firstStepsText, c.name, c.path(), sizeNote(len(hosts))+c.protectionNote(), c.startSteps(hosts),
 		c.path(callersDir, "ca.crt"), c.path(callersDir, "token"), input.ShellWord(url),
