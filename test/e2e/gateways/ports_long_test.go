@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/test/internal/netns"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/testneed"
 	"github.com/tokenring/tokenring/test/support/wait"
@@ -57,12 +58,7 @@ func inOwnNetwork(t *testing.T, body func()) {
 	t.Helper()
 	const mark = "TEST_IN_OWN_NETWORK"
 	if os.Getenv(mark) == t.Name() {
-		for _, args := range []string{"link set lo up", "addr add " + farHost + "/32 dev lo"} {
-			out, err := exec.Command(testneed.Program(t, "ip"), strings.Fields(args)...).CombinedOutput()
-			if err != nil {
-				t.Fatalf("ip %s: %v: %s", args, err, out)
-			}
-		}
+		netns.Own.IP(t, "link set lo up", "addr add "+farHost+"/32 dev lo")
 		body()
 		return
 	}

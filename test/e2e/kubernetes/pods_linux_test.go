@@ -19,6 +19,7 @@ import (
 	apps "k8s.io/api/apps/v1"
 	core "k8s.io/api/core/v1"
 
+	"github.com/tokenring/tokenring/test/internal/netns"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/testneed"
 )
@@ -30,7 +31,7 @@ type cloud struct {
 	t       *testing.T
 	objects objects
 	program string
-	network string
+	network netns.Namespace
 	client  *http.Client
 	secrets map[string]map[string]string // contents of files, by secret and key
 	volumes string                       // directory of what outlives pods
@@ -43,10 +44,11 @@ type cloud struct {
 }
 
 type pod struct {
-	name, host, addr, root string
-	zone                   string // the label of its machine
-	process                *exec.Cmd
-	ended                  chan error
+	name, addr, root string
+	host             netns.Namespace
+	zone             string // the label of its machine
+	process          *exec.Cmd
+	ended            chan error
 }
 
 func newCloud(t *testing.T, values map[string]any) *cloud {
@@ -62,9 +64,10 @@ func cloudOf(t *testing.T, o objects) *cloud {
 		t.Fatal("Kubernetes would start pods one by one, or list them only once they are ready")
 	}
 	c.program = harness.Binary(t)
-	c.network = newNetwork(t)
+	c.network = netns.NewBridge(t)
+	c.network.IP(t, "addr add "+outside+"/24 dev bridge")
 	c.client = &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{
-		DialContext: dialer(c.network), MaxIdleConnsPerHost: 16,
+		DialContext: c.network.Dial, MaxIdleConnsPerHost: 16,
 		TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, // as kubelets do
 	}}
 	serveDNS(t, c.network, c.objects.nodes.Name+".default.svc.cluster.local.", c.listed)
@@ -97,7 +100,8 @@ func (c *cloud) start(ordinal int) *pod {
 	defer c.mu.Unlock()
 	c.made++
 	p := &pod{name: fmt.Sprintf("%s-%d", c.objects.name, ordinal), root: c.t.TempDir(), ended: make(chan error, 1)}
-	p.host, p.addr = connect(c.t, c.network, c.made)
+	p.addr = fmt.Sprint("10.78.0.", c.made)
+	p.host = c.network.AddHost(c.t, p.addr)
 	const search = "\nsearch default.svc.cluster.local svc.cluster.local\noptions ndots:5\n"
 	c.write(p, "/etc/resolv.conf", "nameserver "+outside+search, 0o644)
 	if err := os.Link(c.program, filepath.Join(p.root, "tokenring")); err != nil {
@@ -115,7 +119,7 @@ func (c *cloud) start(ordinal int) *pod {
 	}
 	defer log.Close()
 	p.process.Stdout, p.process.Stderr = log, log
-	if err := within(p.host, p.process.Start); err != nil {
+	if err := p.host.Do(p.process.Start); err != nil {
 		c.t.Fatal(err)
 	}
 	go func() { p.ended <- p.process.Wait() }()
@@ -164,7 +168,7 @@ func (c *cloud) run(p *pod, args ...string) string {
 	var out bytes.Buffer
 	cmd := c.command(p, args...)
 	cmd.Stdout, cmd.Stderr = &out, &out
-	if err := within(p.host, cmd.Run); err != nil {
+	if err := p.host.Do(cmd.Run); err != nil {
 		c.t.Errorf("%v in %s: %v", args, p.name, err)
 	}
 	return out.String()

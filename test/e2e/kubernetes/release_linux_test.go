@@ -50,7 +50,7 @@ func TestRelease(t *testing.T) {
 					c.needAdminAPI(p)
 				}
 				for _, port := range container.Ports {
-					conn, err := dialer(c.network)(t.Context(), "tcp", fmt.Sprintf("%s:%d", p.addr, port.ContainerPort))
+					conn, err := c.network.Dial(t.Context(), "tcp", fmt.Sprintf("%s:%d", p.addr, port.ContainerPort))
 					if err != nil {
 						t.Errorf("port %s: %v", port.Name, err)
 						continue

@@ -28,14 +28,14 @@ func (c *cloud) initialize(p *pod) {
 		cmd := exec.Command(container.Command[0], container.Command[1], strings.ReplaceAll(container.Command[2], dir, p.root+dir))
 		cmd.Env = []string{"PATH=" + bin}
 		for _, v := range container.Env {
-			cmd.Env = append(cmd.Env, v.Name+"="+map[string]string{"spec.nodeName": p.host}[v.ValueFrom.FieldRef.FieldPath])
+			cmd.Env = append(cmd.Env, v.Name+"="+map[string]string{"spec.nodeName": string(p.host)}[v.ValueFrom.FieldRef.FieldPath])
 		}
 		if out, err := cmd.CombinedOutput(); err != nil {
 			c.t.Fatalf("the init container ends with %v: %s", err, out)
 		}
 		path := filepath.Join(dir, "settings.yaml")
 		args, err := os.ReadFile(p.root + path)
-		template, ok := strings.CutPrefix(string(args), "get node "+p.host+" --output jsonpath=")
+		template, ok := strings.CutPrefix(string(args), "get node "+string(p.host)+" --output jsonpath=")
 		if err != nil || !ok {
 			c.t.Fatalf("the init container runs kubectl %s: %v", args, err)
 		}
@@ -45,7 +45,7 @@ func (c *cloud) initialize(p *pod) {
 
 func printNode(t *testing.T, template string, p *pod) string {
 	t.Helper()
-	labels := map[string]any{core.LabelHostname: p.host}
+	labels := map[string]any{core.LabelHostname: string(p.host)}
 	if p.zone != "" {
 		labels[core.LabelTopologyZone] = p.zone
 	}

@@ -16,7 +16,6 @@ import (
 // exampleSetup makes make use the binary of the tests. On a busy machine, the rates must not refill, and the client must not time out.
 // Nor may the billing day begin during the test.
 const exampleSetup = `unset MAKEFLAGS # of the make that runs this test
-ip link set lo up
 mkdir bin && ln -s ../tokenring bin/
 printf '#!/bin/sh\nexec %s --old-file=build "$@"\n' "$(command -v make)" >make && chmod +x make && hash -r
 sed -i 's,/s\b,/24h,' docs/example/limits.yaml

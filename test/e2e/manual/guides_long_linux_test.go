@@ -29,14 +29,13 @@ func TestGuides(t *testing.T) {
 					testneed.Program(t, program)
 				}
 			}
-			manual.Run(t, newShell(t), "ip link set lo up; for i in 1 2 3; do ip address add 10.0.0.$i dev lo; done\n"+setup, blocks)
+			manual.Run(t, newShell(t), "for i in 1 2 3; do ip address add 10.0.0.$i dev lo; done\n"+setup, blocks)
 		})
 	}
 }
 
 // lostGap restores a node from a backup. The function tokenring then translates between the ID of its gap and that in the manual.
 const lostGap = `
-ip link set lo up
 echo 'limits: [{name: api, quota: 1000/month, keep_usage: 32d}]' >limits.yaml
 tokenring serve --id node-1 --limits limits.yaml --data data
 tokenring backup data >node.tar

@@ -55,7 +55,7 @@ func TestReleasedInit(t *testing.T) {
 		t.Run(commit, func(t *testing.T) {
 			shell := newShell(t)
 			shell.Env = append(shell.Env, "release="+harness.Released(t, commit))
-			manual.Run(t, shell, "ip link set lo up", []manual.Block{{Language: "sh", Text: upgradeOfInit}})
+			manual.Run(t, shell, "", []manual.Block{{Language: "sh", Text: upgradeOfInit}})
 		})
 	}
 }

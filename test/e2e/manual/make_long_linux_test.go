@@ -25,5 +25,5 @@ func TestMakeRun(t *testing.T) {
 	shell.Dir, shell.SysProcAttr = dir, &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
 	blocks := manual.Blocks(t, repo.Path("README.md"))
 	blocks[0].Text = blocks[0].Text[:len("make run")] + "\n"
-	manual.Run(t, shell, "unset ARGS MAKEFLAGS # of the make that runs this test\nPATH=$PATH:/usr/sbin ip link set lo up", append(blocks, manual.Block{Language: "sh", Text: `bin/tokenring version | grep -F "$(cat cmd/tokenring/version.txt)"`}))
+	manual.Run(t, shell, "unset ARGS MAKEFLAGS # of the make that runs this test", append(blocks, manual.Block{Language: "sh", Text: `bin/tokenring version | grep -F "$(cat cmd/tokenring/version.txt)"`}))
 }

@@ -85,7 +85,7 @@ func TestInitOnOneMachine(t *testing.T) {
 	t.Parallel()
 	testneed.Namespaces(t)
 	testneed.Program(t, "curl")
-	manual.Run(t, newShell(t), "ip link set lo up", []manual.Block{{Language: "sh", Text: `
+	manual.Run(t, newShell(t), "", []manual.Block{{Language: "sh", Text: `
 		tokenring init --cluster shop-eu --out first 127.0.0.{1,2,3}
 		mv first moved
 		export TOKENRING_CA=moved/callers/ca.crt TOKENRING_TOKEN=$(<moved/callers/token)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
+	"github.com/tokenring/tokenring/test/internal/netns"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/testneed"
 	"github.com/tokenring/tokenring/test/support/wait"
@@ -332,24 +333,15 @@ func TestPageFromAnotherMachine(t *testing.T) {
 	// The browser's end of the link is in this machine's namespace, where a killed test leaves it. So each process has its own
 	// name and subnet for it.
 	pid := os.Getpid()
-	host, link := fmt.Sprint("tokenring-page-", pid), fmt.Sprint("page-", pid)
+	host, link := netns.New(t), fmt.Sprint("page-", pid)
 	addr := func(n int) string { return fmt.Sprintf("10.79.%d.%d", pid/64%256, pid%64*4+n) }
 	here, there := addr(1), addr(2)
-	run := func(command ...string) {
-		t.Helper()
-		if out, err := exec.Command(testneed.Program(t, command[0]), command[1:]...).CombinedOutput(); err != nil {
-			t.Fatalf("%v: %v: %s", command, err, out)
-		}
-	}
-	run("ip", "netns", "add", host)
-	t.Cleanup(func() { run("ip", "netns", "del", host) })
-	run("ip", "link", "add", link, "type", "veth", "peer", "name", "eth0", "netns", host)
+	netns.Own.IP(t, "link add "+link+" type veth peer name eth0 netns "+string(host))
 	// Chromium aborts its requests when the machine gains an address, and a link-local one appears a second or two later.
-	run("ip", "link", "set", link, "addrgenmode", "none")
-	run("ip", "addr", "add", here+"/30", "dev", link)
-	run("ip", "link", "set", link, "up")
-	for _, command := range []string{"link set lo up", "addr add " + there + "/30 dev eth0", "link set eth0 up"} {
-		run(append([]string{"ip", "-n", host}, strings.Fields(command)...)...)
+	netns.Own.IP(t, "link set "+link+" addrgenmode none", "addr add "+here+"/30 dev "+link, "link set "+link+" up")
+	host.IP(t, "addr add "+there+"/30 dev eth0", "link set eth0 up")
+	if t.Failed() {
+		return
 	}
 	tokens := filepath.Join(t.TempDir(), "tokens.yaml")
 	allow := func(right string) {
@@ -361,9 +353,9 @@ func TestPageFromAnotherMachine(t *testing.T) {
 	}
 	allow("admin")
 	var out bytes.Buffer
-	node := exec.Command("ip", "netns", "exec", host, harness.Binary(t), "serve", "--id", "far", "--admin", there+":8082", "--tokens", tokens)
+	node := exec.Command(harness.Binary(t), "serve", "--id", "far", "--admin", there+":8082", "--tokens", tokens)
 	node.Stdout, node.Stderr = &out, &out
-	if err := node.Start(); err != nil {
+	if err := host.Do(node.Start); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {

@@ -3,6 +3,7 @@ set -o pipefail
 trap 'echo "@@failed $BASH_COMMAND"' ERR
 _log=$(mktemp)
 trap 'echo @@log; tail -n 40 "$_log"; rm -f "$_log"' EXIT
+PATH=$PATH:/usr/sbin ip link set lo up
 
 # A busy machine must not make a check fail open.
 export TOKENRING_FORWARD_TIMEOUT=30s TOKENRING_DRAIN=0s

@@ -48,7 +48,7 @@ func (w *wires) add(tb testing.TB, h *host) *wire {
 	} else if err != nil {
 		tb.Fatal(err)
 	}
-	tool(tb, "ip", "-n", h.name, "link", "set", "wire", "up")
+	h.Run(tb, "ip", "link", "set", "wire", "up")
 	it := &wire{device: device}
 	w.byAddr.Store(h.ip(), it)
 	late := make(chan packet, 4096)
@@ -102,7 +102,7 @@ func (c *Cluster) Delay(by time.Duration, from, to []*Node) {
 	for _, sender := range from {
 		c.wires.add(c.tb, sender.host).delay.Store(int64(by))
 		for _, receiver := range to {
-			tool(c.tb, "ip", "-n", sender.host.name, "route", "replace", receiver.host.addr, "dev", "wire", "src", sender.host.addr)
+			sender.host.Run(c.tb, "ip", "route", "replace", receiver.host.addr, "dev", "wire", "src", sender.host.addr)
 		}
 	}
 }
@@ -112,7 +112,7 @@ func (c *Cluster) hurry() {
 	c.tb.Helper()
 	for _, n := range c.Nodes() {
 		if _, ok := c.wires.byAddr.Load(n.host.ip()); ok {
-			tool(c.tb, "ip", "-n", n.host.name, "route", "flush", "dev", "wire")
+			n.host.Run(c.tb, "ip", "route", "flush", "dev", "wire")
 		}
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/test/internal/netns"
 	"github.com/tokenring/tokenring/test/support/wait"
 )
 
@@ -51,9 +52,9 @@ type Cluster struct {
 	tb      testing.TB
 	config  Config
 	dir     string
-	program string // that the nodes run
-	bridge  string // of the hosts, "" if all nodes are on loopback
-	wires   wires  // of hosts whose packets were delayed
+	program string          // that the nodes run
+	bridge  netns.Namespace // of the hosts, "" if all nodes are on loopback
+	wires   wires           // of hosts whose packets were delayed
 
 	mu    sync.Mutex
 	nodes []*Node
@@ -78,7 +79,7 @@ func New(tb testing.TB, c Config) *Cluster {
 		cl.config.Flags = append([]string{"--limits", path}, c.Flags...)
 	}
 	if c.Hosts {
-		cl.bridge = network(tb)
+		cl.bridge = netns.NewBridge(tb)
 		tb.Cleanup(cl.wires.close)
 	}
 	for range c.Nodes {
@@ -252,14 +253,11 @@ func (n *Node) Start(flags ...string) {
 }
 
 // launch starts a process on the node's host.
-func (n *Node) launch(cmd *exec.Cmd) (err error) {
+func (n *Node) launch(cmd *exec.Cmd) error {
 	if n.host == nil {
 		return cmd.Start()
 	}
-	if entered := n.host.enter(func() { err = cmd.Start() }); entered != nil {
-		return entered
-	}
-	return err
+	return n.host.Do(cmd.Start)
 }
 
 func (n *Node) logPath(start int) string {

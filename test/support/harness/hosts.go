@@ -4,14 +4,12 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 
+	"github.com/tokenring/tokenring/test/internal/netns"
 	"github.com/tokenring/tokenring/test/support/testneed"
 )
 
@@ -19,14 +17,12 @@ import (
 // each other over it. Clients enter the host of a node and ask the node over loopback there, so they reach it
 // whatever links are cut.
 type host struct {
-	name string
+	netns.Namespace
 	addr string // on the bridge
 }
 
 // hostOf finds the host of a node's HTTP, gRPC or admin address.
 var hostOf sync.Map // host:port to *host
-
-var hostClusters atomic.Uint32
 
 // NeedHosts skips a test on a machine that cannot make hosts, and says why. With CI=true the test fails
 // instead.
@@ -36,31 +32,13 @@ func NeedHosts(tb testing.TB) {
 	testneed.Program(tb, "nft")
 }
 
-// network makes the bridge of a cluster, in a namespace of its own, and removes it at the end of the test.
-func network(tb testing.TB) (name string) {
-	tb.Helper()
-	name = fmt.Sprintf("tokenring-%d-%d", os.Getpid(), hostClusters.Add(1))
-	tool(tb, "ip", "netns", "add", name)
-	tb.Cleanup(func() { tool(tb, "ip", "netns", "del", name) })
-	tool(tb, "ip", "-n", name, "link", "add", "bridge", "type", "bridge")
-	tool(tb, "ip", "-n", name, "link", "set", "bridge", "up")
-	return name
-}
-
 // addHost puts the n-th host, from 1, on the bridge of a network.
-func addHost(tb testing.TB, network string, n int) *host {
+func addHost(tb testing.TB, network netns.Namespace, n int) *host {
 	tb.Helper()
-	h := &host{name: fmt.Sprintf("%s-%d", network, n), addr: fmt.Sprintf("10.77.0.%d", n)}
-	port := fmt.Sprintf("port%d", n)
-	tool(tb, "ip", "netns", "add", h.name)
-	tb.Cleanup(func() { tool(tb, "ip", "netns", "del", h.name) })
-	tool(tb, "ip", "-n", h.name, "link", "set", "lo", "up")
-	tool(tb, "ip", "-n", network, "link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", h.name)
-	tool(tb, "ip", "-n", network, "link", "set", port, "master", "bridge", "up")
-	tool(tb, "ip", "-n", h.name, "addr", "add", h.addr+"/24", "dev", "eth0")
-	tool(tb, "ip", "-n", h.name, "link", "set", "eth0", "up")
-	h.nft(tb, "add table inet cut")
-	h.nft(tb, "add chain inet cut in { type filter hook input priority 0; }")
+	addr := fmt.Sprintf("10.77.0.%d", n)
+	h := &host{network.AddHost(tb, addr), addr}
+	h.Run(tb, "nft", "add table inet cut")
+	h.Run(tb, "nft", "add chain inet cut in { type filter hook input priority 0; }")
 	return h
 }
 
@@ -79,12 +57,12 @@ func (n *Node) moveTo(h *host) {
 // host takes it for the way to other networks.
 func (n *Node) AddInterface(name, prefix string, defaultRoute bool) {
 	n.tb.Helper()
-	tool(n.tb, "ip", "-n", n.host.name, "link", "add", name, "type", "veth", "peer", "name", name+"end")
-	tool(n.tb, "ip", "-n", n.host.name, "link", "set", name+"end", "up")
-	tool(n.tb, "ip", "-n", n.host.name, "addr", "add", prefix, "dev", name)
-	tool(n.tb, "ip", "-n", n.host.name, "link", "set", name, "up")
+	n.host.Run(n.tb, "ip", "link", "add", name, "type", "veth", "peer", "name", name+"end")
+	n.host.Run(n.tb, "ip", "link", "set", name+"end", "up")
+	n.host.Run(n.tb, "ip", "addr", "add", prefix, "dev", name)
+	n.host.Run(n.tb, "ip", "link", "set", name, "up")
 	if defaultRoute {
-		tool(n.tb, "ip", "-n", n.host.name, "route", "add", "default", "dev", name)
+		n.host.Run(n.tb, "ip", "route", "add", "default", "dev", name)
 	}
 }
 
@@ -95,7 +73,7 @@ func (n *Node) SetAddress(present bool) {
 	if present {
 		verb = "add"
 	}
-	tool(n.tb, "ip", "-n", n.host.name, "addr", verb, n.host.addr+"/24", "dev", "eth0")
+	n.host.Run(n.tb, "ip", "addr", verb, n.host.addr+"/24", "dev", "eth0")
 }
 
 // BlockUDP drops all UDP packets between hosts, until Heal.
@@ -104,32 +82,15 @@ func (c *Cluster) BlockUDP() {
 	c.rule(c.Nodes(), c.Nodes(), "meta l4proto udp drop")
 }
 
-func (h *host) nft(tb testing.TB, command string) {
-	tb.Helper()
-	tool(tb, "ip", "netns", "exec", h.name, testneed.Find("nft"), command)
-}
-
-func tool(tb testing.TB, name string, args ...string) {
-	tb.Helper()
-	if out, err := exec.Command(testneed.Find(name), args...).CombinedOutput(); err != nil {
-		tb.Errorf("%s %s: %v: %s", name, strings.Join(args, " "), err, out)
-	}
-}
-
 // Dial connects to a node, for clients over gRPC.
 func Dial(ctx context.Context, addr string) (net.Conn, error) { return dial(ctx, "tcp", addr) }
 
 // dial connects from within the host that an address belongs to, if there is one.
-func dial(ctx context.Context, network, addr string) (conn net.Conn, err error) {
-	var d net.Dialer
-	h, ok := hostOf.Load(addr)
-	if !ok {
-		return d.DialContext(ctx, network, addr)
+func dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	if h, ok := hostOf.Load(addr); ok {
+		return h.(*host).Dial(ctx, network, addr)
 	}
-	if entered := h.(*host).enter(func() { conn, err = d.DialContext(ctx, network, addr) }); entered != nil {
-		return nil, entered
-	}
-	return conn, err
+	return netns.Own.Dial(ctx, network, addr)
 }
 
 // Lose drops this percentage of the packets from some hosts to others, until Heal.
@@ -158,7 +119,7 @@ func (c *Cluster) rule(from, to []*Node, rules ...string) {
 				fmt.Fprintf(&text, "add rule inet cut in ip saddr %s %s\n", sender.host.addr, rule)
 			}
 		}
-		receiver.host.nft(c.tb, text.String())
+		receiver.host.Run(c.tb, "nft", text.String())
 	}
 }
 
@@ -187,7 +148,7 @@ func (c *Cluster) between(side []*Node, rules ...string) {
 func (c *Cluster) Heal() {
 	c.tb.Helper()
 	for _, n := range c.Nodes() {
-		n.host.nft(c.tb, "flush chain inet cut in")
+		n.host.Run(c.tb, "nft", "flush chain inet cut in")
 	}
 	c.hurry()
 }

@@ -53,5 +53,5 @@ func (f Firewall) insert(verdict string, routes ...Route) {
 
 func (f Firewall) nft(command string) {
 	f.c.tb.Helper()
-	(&host{name: f.c.bridge}).nft(f.c.tb, command)
+	f.c.bridge.Run(f.c.tb, "nft", command)
 }

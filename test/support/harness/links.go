@@ -61,7 +61,7 @@ func (c *Cluster) Break(reject bool, links ...Link) {
 		}
 	}
 	for n, text := range rules {
-		n.host.nft(c.tb, text)
+		n.host.Run(c.tb, "nft", text)
 	}
 }
 

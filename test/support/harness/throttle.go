@@ -7,5 +7,5 @@ import "github.com/tokenring/tokenring/test/support/testneed"
 func (n *Node) Throttle(rate string) {
 	n.tb.Helper()
 	testneed.Program(n.tb, "tc")
-	tool(n.tb, "tc", "-n", n.host.name, "qdisc", "replace", "dev", "eth0", "root", "tbf", "rate", rate, "burst", "16kb", "latency", "200ms")
+	n.host.Run(n.tb, "tc", "qdisc", "replace", "dev", "eth0", "root", "tbf", "rate", rate, "burst", "16kb", "latency", "200ms")
 }

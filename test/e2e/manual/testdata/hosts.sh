@@ -4,7 +4,6 @@
 mount --make-rprivate /
 mount -t proc proc /proc
 mount -t tmpfs tmpfs /run
-ip link set lo up
 ip link add bridge type bridge
 ip address add 10.0.0.100/24 dev bridge
 ip link set bridge up
