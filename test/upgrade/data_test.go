@@ -60,10 +60,7 @@ func TestReleasedLog(t *testing.T) {
 	for _, commit := range released.Since(t, firstWithLog) {
 		t.Run(commit, func(t *testing.T) {
 			c := newStoringCluster(t)
-			for _, n := range c.Nodes() {
-				n.Program = harness.Released(t, commit)
-				n.Start()
-			}
+			c.StartAllAs(harness.Released(t, commit))
 			stored := storeState(t, c)
 			crashAndUpgrade(t, c)
 			for _, n := range c.Nodes() {
@@ -90,10 +87,7 @@ func crashAndUpgrade(t *testing.T, c *harness.Cluster) {
 			t.Fatalf("the snapshot of %s has usage that should only be in its log", n.ID)
 		}
 	}
-	for _, n := range c.Nodes() {
-		n.Program = ""
-		n.Start()
-	}
+	c.StartAllAs("")
 	c.WaitSettled(true)
 	c.WaitMerged()
 }

@@ -4,7 +4,6 @@ package upgrade
 
 import (
 	"net/http"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -69,9 +68,7 @@ tokens:
 func TestReleasedFiles(t *testing.T) {
 	dir := t.TempDir()
 	for name, text := range releasedFiles {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(strings.ReplaceAll(text, "DIR", dir)), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		fixture.WriteFile(t, filepath.Join(dir, name), strings.ReplaceAll(text, "DIR", dir))
 	}
 	cert, key, ca := certs.New(t).Issue(t, dir, "node")
 	flags := []string{"--config", filepath.Join(dir, "settings.yaml"), "--peer-cert", cert, "--peer-key", key, "--peer-ca", ca}
@@ -124,7 +121,7 @@ func meaningOf(t *testing.T, n *harness.Node) map[string]string {
 
 // Today's program reads the buckets that a released one has written to Redis, and the other way round.
 func TestReleasedBuckets(t *testing.T) {
-	flags := []string{"--backend", "redis", "--redis-url", redistest.Start(t).URL()}
+	flags := fixture.RedisMode(redistest.Start(t).URL())
 	c := harness.New(t, harness.Config{Nodes: 2, Flags: flags, Limits: fixture.Twenty})
 	today, before := c.Nodes()[0], c.Nodes()[1]
 	today.Start()

@@ -42,10 +42,7 @@ func TestReleasedPausesColocationAndSavedLimits(t *testing.T) {
 		})
 		t.Run(commit+"/crash", func(t *testing.T) {
 			c := newPausingCluster(t)
-			for _, n := range c.Nodes() {
-				n.Program = harness.Released(t, commit)
-				n.Start()
-			}
+			c.StartAllAs(harness.Released(t, commit))
 			c.store(t)
 			crashAndUpgrade(t, c.Cluster)
 			c.verify(t, c.Nodes()[0], "vendor", "beside") // the log has no rates

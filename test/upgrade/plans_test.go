@@ -55,10 +55,7 @@ func TestPlansBesideAnOldNode(t *testing.T) {
 	fixture.InBothBackends(t, func(t *testing.T, flags []string) {
 		c := harness.New(t, harness.Config{Nodes: 2, Data: true, Flags: flags, Limits: plainLimits})
 		n, old := c.Nodes()[0], c.Nodes()[1]
-		for _, n := range c.Nodes() {
-			n.Program = release
-			n.Start()
-		}
+		c.StartAllAs(release)
 		c.WaitSettled(false)
 		// The idle keys are not checked while the limits have plans.
 		upgraded, idle, fresh := fixture.NewCustomers(c, "upgraded"), fixture.NewCustomers(c, "idle"), fixture.NewCustomers(c, "fresh")

@@ -69,10 +69,7 @@ func TestUpgrade(t *testing.T) {
 func upgrade(t *testing.T, before string) {
 	flags := fixture.Secured(t, t.TempDir(), certs.New(t), "a")
 	c := harness.New(t, harness.Config{Nodes: 3, Flags: flags, Limits: upgradeLimits})
-	for _, n := range c.Nodes() {
-		n.Program = before
-		n.Start()
-	}
+	c.StartAllAs(before)
 	r := startRolling(t, c)
 	burst := 2
 	edit(c.Nodes()[0], burst)
@@ -127,10 +124,7 @@ func TestZoneAndMinNodesBesideAnOldNode(t *testing.T) {
 func turnOnZoneAndMinNodes(t *testing.T, before string) {
 	size := fixture.MinNodesSize(3)
 	c := harness.New(t, harness.Config{Nodes: size, Limits: upgradeLimits})
-	for _, n := range c.Nodes() {
-		n.Program = before
-		n.Start()
-	}
+	c.StartAllAs(before)
 	r := startRolling(t, c)
 	r.restart(func(n *harness.Node) {
 		n.Program = ""

@@ -22,9 +22,7 @@ func TestRollbackBesideAnOldNode(t *testing.T) {
 			c := harness.New(t, harness.Config{Nodes: 3, Data: i > 0})
 			n, old, release := c.Nodes()[0], c.Nodes()[2], harness.Released(t, commit)
 			old.Program = release
-			for _, n := range c.Nodes() {
-				n.Start()
-			}
+			c.StartAll()
 			c.WaitReady()
 			reply, err := harness.Do(fixture.InTime(t), "PUT", "http://"+n.Admin+"/v1/limits/ten", []byte(feature), nil)
 			if err != nil || !strings.Contains(string(reply.Body), "upgrade "+old.ID+" first") {

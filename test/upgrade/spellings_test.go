@@ -3,12 +3,11 @@
 package upgrade
 
 import (
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/released"
 	"github.com/tokenring/tokenring/test/support/wait"
@@ -31,10 +30,7 @@ func TestSpellingsReachOlderNodes(t *testing.T) {
 			}
 			for _, one := range cases {
 				field, typed, want := one[0], one[1], `"`+one[0]+`":"`+one[2]+`"`
-				file := filepath.Join(t.TempDir(), "limits.yaml")
-				if err := os.WriteFile(file, []byte("limits:\n- name: applied\n  "+field+": "+typed+"\n"), 0o600); err != nil {
-					t.Fatal(err)
-				}
+				file := fixture.LimitsFile(t, "limits:\n- name: applied\n  "+field+": "+typed+"\n")
 				older.Command("limits", "set", "set", "--"+field, typed)
 				older.Command("limits", "apply", file)
 				newer.Operate("PUT", "/v1/limits/gossiped", `{"`+field+`":"`+typed+`"}`)

@@ -9,8 +9,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -18,6 +16,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/redistest"
 )
@@ -66,7 +65,7 @@ func inBothModes(t *testing.T, anonymous bool, test func(t *testing.T, nodes []*
 			listed := trusted.addr + "," + unidentified.addr
 			flags := []string{
 				"--backend", backend, "--forward-timeout", "10s",
-				"--envoy-config", file(t, rulesFile), "--tokens", file(t, fmt.Sprintf(tokensFile, anonymous)),
+				"--envoy-config", fixture.LimitsFile(t, rulesFile), "--tokens", fixture.LimitsFile(t, fmt.Sprintf(tokensFile, anonymous)),
 				"--trusted-callers", listed, "--envoy-callers", listed, "--trusted-proxies", unidentified.addr,
 			}
 			if backend == "redis" {
@@ -75,14 +74,6 @@ func inBothModes(t *testing.T, anonymous bool, test func(t *testing.T, nodes []*
 			test(t, harness.Start(t, harness.Config{Nodes: 3, RESP: true, Limits: limitsFile, Flags: flags}).Nodes(), backend == "redis")
 		})
 	}
-}
-
-func file(t *testing.T, text string) string {
-	path := filepath.Join(t.TempDir(), "file.yaml")
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return path
 }
 
 // A session has the connections of one caller to one node. It is safe for concurrent use.
@@ -187,7 +178,7 @@ func cost(n int64) *int64 { return &n }
 func TestEnvoyWithoutListedCallers(t *testing.T) {
 	for _, anonymous := range []bool{true, false} {
 		n := harness.Start(t, harness.Config{Nodes: 1, Flags: []string{
-			"--envoy-config", file(t, rulesFile), "--tokens", file(t, fmt.Sprintf(tokensFile, anonymous)), "--trusted-callers", trusted.addr,
+			"--envoy-config", fixture.LimitsFile(t, rulesFile), "--tokens", fixture.LimitsFile(t, fmt.Sprintf(tokensFile, anonymous)), "--trusted-callers", trusted.addr,
 		}}).Nodes()[0]
 		for who, want := range map[caller]bool{untrusted: anonymous, trusted: anonymous, withCheck: anonymous, withKey: true, unidentified: false} {
 			s, c := connect(t, who, n), call{Cost: new(int64(1))}

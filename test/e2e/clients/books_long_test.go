@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/wait"
 )
@@ -71,7 +72,7 @@ func TestCloseFindsANodeThatHasJustReturned(t *testing.T) {
 		c.call("charge", check{Limit: "tokens", Key: "returned", Cost: cost(7)})
 		startWire(t, d, n, addr)
 		c.run(command{Op: "close"})
-		if used := peek(t, n, "tokens", d.key("returned")).Used; used != 7 {
+		if used := fixture.Peek(t, n, "tokens", d.key("returned")).Used; used != 7 {
 			t.Errorf("%d tokens are used, expected 7", used)
 		}
 	})
@@ -101,11 +102,11 @@ func TestCloseLeavesWorkItsSlots(t *testing.T) {
 		entered := c.call("enter", check{Limits: []string{"one", "brief"}, Key: "closed"})
 		go func() { closed <- c.run(command{Op: "close"}) }() // in Go, it waits for the work
 		time.Sleep(4500 * time.Millisecond)                   // longer than the hold
-		if peek(t, n, "brief", d.key("closed")).Remaining != 0 {
+		if fixture.Peek(t, n, "brief", d.key("closed")).Remaining != 0 {
 			t.Error("the slot has ended before its work")
 		}
 		c.leave(entered)
-		if r := <-closed; r.Failure != "" || peek(t, n, "one", d.key("closed")).Remaining != 1 {
+		if r := <-closed; r.Failure != "" || fixture.Peek(t, n, "one", d.key("closed")).Remaining != 1 {
 			t.Errorf("the slot has outlived its work; the close got %+v", r)
 		}
 	})

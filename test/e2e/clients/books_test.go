@@ -2,7 +2,11 @@
 
 package clients
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/tokenring/tokenring/test/internal/fixture"
+)
 
 // The other clients have no way to cancel these calls.
 func TestCancelledRequestChargesAndReleases(t *testing.T) {
@@ -19,7 +23,7 @@ func TestCancelledRequestChargesAndReleases(t *testing.T) {
 			cmd.Cancelled = true
 			c.run(cmd)
 		}
-		if used, free := peek(t, n, "tokens", key).Used, peek(t, n, "one", key).Remaining; used != 342 || free != 1 {
+		if used, free := fixture.Peek(t, n, "tokens", key).Used, fixture.Peek(t, n, "one", key).Remaining; used != 342 || free != 1 {
 			t.Errorf("%d tokens are used and %d slots free, expected 342 and 1", used, free)
 		}
 	})

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 )
 
@@ -48,11 +49,11 @@ func plansAndCosts(t *testing.T, c client, n *harness.Node) {
 	if !r.Allowed || len(r.Results) != 2 || r.Results[0].Remaining != 40 || r.Results[1].Used != 3000 || r.Results[1].Plan != "pro" {
 		t.Errorf("the pro plan: %+v", r)
 	}
-	if days := peek(t, n, "monthly", c.key(both.Key)).ResetAfterMS / (24 * time.Hour).Milliseconds(); days < 12 || days > 14 {
+	if days := fixture.Peek(t, n, "monthly", c.key(both.Key)).ResetAfterMS / (24 * time.Hour).Milliseconds(); days < 12 || days > 14 {
 		t.Errorf("the period ends in %d days, expected on the billing day in two weeks", days)
 	}
 	both.Key, both.Keys, both.Costs, both.Plan = "", []string{c.key("a"), c.key("b")}, []int64{1, 1001}, ""
-	if r := c.call("check", both); r.Allowed || r.Limit != "monthly" || r.Key != c.key("b") || peek(t, n, "rps", c.key("a")).Remaining != 5 {
+	if r := c.call("check", both); r.Allowed || r.Limit != "monthly" || r.Key != c.key("b") || fixture.Peek(t, n, "rps", c.key("a")).Remaining != 5 {
 		t.Errorf("the free plan: %+v, expected a denial that takes nothing", r)
 	}
 }
@@ -63,7 +64,7 @@ func dryRun(t *testing.T, c client, n *harness.Node) {
 			t.Errorf("a dry run of %d: %+v", amount, r)
 		}
 	}
-	if a := peek(t, n, "locking", c.key("dry")); a.Remaining != 20 || a.Locked {
+	if a := fixture.Peek(t, n, "locking", c.key("dry")); a.Remaining != 20 || a.Locked {
 		t.Errorf("after dry runs: %+v", a)
 	}
 }
@@ -87,7 +88,7 @@ func waiting(t *testing.T, c client, n *harness.Node) {
 			}
 		}
 	}
-	if a := peek(t, n, "rps", c.key("wait")); a.Remaining != 1 {
+	if a := fixture.Peek(t, n, "rps", c.key("wait")); a.Remaining != 1 {
 		t.Errorf("waits that failed have left %d tokens, expected 1", a.Remaining)
 	}
 }
@@ -108,7 +109,7 @@ func slots(t *testing.T, c client, n *harness.Node) {
 func renewal(t *testing.T, c client, n *harness.Node) {
 	r := c.call("enter", check{Limits: []string{"quota", "one", "brief"}, Costs: []int64{20, 1, 1}, Key: "renewal"})
 	time.Sleep(4500 * time.Millisecond) // longer than the hold
-	if a := peek(t, n, "brief", c.key("renewal")); !r.Allowed || a.Remaining != 0 {
+	if a := fixture.Peek(t, n, "brief", c.key("renewal")); !r.Allowed || a.Remaining != 0 {
 		t.Errorf("the slot was not kept: %+v, then %+v", r, a)
 	}
 	c.leave(r)
@@ -122,7 +123,7 @@ func estimates(t *testing.T, c client, n *harness.Node) {
 	for _, used := range []int64{100, 30, 0, 2000} {
 		last = c.call("check", take)
 		r := c.settle(last, "tokens", used)
-		if total += used; r.Failure != "" || peek(t, n, "tokens", c.key("llm")).Used != total {
+		if total += used; r.Failure != "" || fixture.Peek(t, n, "tokens", c.key("llm")).Used != total {
 			t.Fatalf("settling at %d: %+v, expected %d used in all", used, r, total)
 		}
 	}
@@ -130,7 +131,7 @@ func estimates(t *testing.T, c client, n *harness.Node) {
 		t.Error("an estimate was settled twice")
 	}
 	c.call("refund", check{Limit: "tokens", Key: "llm", Cost: cost(130)})
-	if r := c.call("charge", check{Limit: "tokens", Key: "llm", Cost: cost(5)}); r.Used != 2005 || peek(t, n, "monthly", c.key("llm")).Used != 4 {
+	if r := c.call("charge", check{Limit: "tokens", Key: "llm", Cost: cost(5)}); r.Used != 2005 || fixture.Peek(t, n, "monthly", c.key("llm")).Used != 4 {
 		t.Errorf("after a refund and a charge: %+v, expected 2005 tokens and 4 requests", r)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/internal/packages"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/wait"
@@ -229,21 +230,10 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// peek returns the state of a bucket, as a node sees it.
-func peek(t *testing.T, n *harness.Node, limit, key string) (a harness.Answer) {
-	t.Helper()
-	wait.For(t, harness.Slow, "a peek that is not degraded", func() bool {
-		var err error
-		a, err = n.Check(t.Context(), harness.Check{Limit: limit, Key: key, Cost: new(int64(0))})
-		return err == nil && !a.Degraded
-	})
-	return a
-}
-
 func awaitFree(t *testing.T, n *harness.Node, limit, key string) {
 	t.Helper()
 	wait.For(t, harness.Slow, "all slots of "+key+" to be free", func() bool {
-		a := peek(t, n, limit, key)
+		a := fixture.Peek(t, n, limit, key)
 		return a.Remaining == a.Burst
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/internal/speed"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/wait"
@@ -15,7 +16,7 @@ import (
 // ownedKey returns a key that the node owns, or that it does not.
 func ownedKey(t *testing.T, d *driver, n *harness.Node, limit string, owned bool) string {
 	for i := 0; ; i++ {
-		if key := fmt.Sprint("fault-", i); (peek(t, n, limit, d.key(key)).Node == n.ID) == owned {
+		if key := fmt.Sprint("fault-", i); (fixture.Peek(t, n, limit, d.key(key)).Node == n.ID) == owned {
 			return key
 		}
 	}
@@ -119,7 +120,7 @@ func (r faultRun) verify(t *testing.T, n *harness.Node) {
 		t.Errorf("quota: %d of 100 allowed and %d degraded, expected 20", allowed, degraded)
 	}
 	_, inDoubt := count(t, r.charges.replies)
-	used := peek(t, n, "tokens", r.key(r.charges.check.Key)).Used
+	used := fixture.Peek(t, n, "tokens", r.key(r.charges.check.Key)).Used
 	if t.Logf("quota: %d allowed, %d degraded; 30 charges: %d in doubt, %d counted", allowed, degraded, inDoubt, used); used > 30 || used < int64(30-inDoubt) {
 		t.Error("expected each charge once, or at most once if it is in doubt")
 	}
@@ -128,7 +129,7 @@ func (r faultRun) verify(t *testing.T, n *harness.Node) {
 	}
 	awaitFree(t, n, "slots", r.key(r.slots.check.Key))
 	awaitFree(t, n, "one", r.key(r.heldKey))
-	peek(t, n, "twenty", r.key(r.movedKey))
+	fixture.Peek(t, n, "twenty", r.key(r.movedKey))
 	moved := together(100, func(int) reply { return r.rate.client.call("check", check{Limit: "twenty", Key: r.movedKey}) })
 	if allowed, degraded := count(t, moved); allowed != 20 || degraded != 0 {
 		t.Errorf("a key of the failed node: %d of 100 allowed and %d degraded, expected 20 and none", allowed, degraded)

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/internal/speed"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/wait"
@@ -44,7 +45,7 @@ func TestLostResponses(t *testing.T) {
 					b.lose.Store(&loss)
 					step.check.Key = key
 					r := c.call(step.op, step.check)
-					if left := peek(t, n, step.limit, d.key(key)).Remaining; r.Failure != step.failure || left != step.left {
+					if left := fixture.Peek(t, n, step.limit, d.key(key)).Remaining; r.Failure != step.failure || left != step.left {
 						t.Errorf("%s, %d URLs: %+v failed with %q and left %d", name, copies, step, r.Failure, left)
 					}
 				}

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 )
 
@@ -88,7 +89,7 @@ func TestDegradedEstimates(t *testing.T) {
 		c, take := b.connect(d, "allow", 1), check{Limit: "tokens", Key: "k", Cost: cost(100)}
 		expect := func(what string, used int64) {
 			t.Helper()
-			if got := peek(t, n, "tokens", d.key("k")).Used; got != used {
+			if got := fixture.Peek(t, n, "tokens", d.key("k")).Used; got != used {
 				t.Errorf("%s: %d used, expected %d", what, got, used)
 			}
 		}

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/internal/speed"
 	"github.com/tokenring/tokenring/test/support/certs"
 	"github.com/tokenring/tokenring/test/support/harness"
@@ -49,7 +50,7 @@ func (c client) timed(t *testing.T, bound time.Duration, op string, check check)
 func awaitUsed(t *testing.T, n *harness.Node, limit, key string, used int64) {
 	t.Helper()
 	wait.For(t, harness.Slow, fmt.Sprintf("%d tokens of %s to be used", used, limit), func() bool {
-		a := peek(t, n, limit, key)
+		a := fixture.Peek(t, n, limit, key)
 		return a.Burst-a.Remaining == used
 	})
 }
@@ -132,7 +133,7 @@ func TestOutage(t *testing.T) {
 		awaitFree(t, n, "one", d.key("outage"))
 		awaitFree(t, n, "one", d.key("leased"))
 		d.log.await(t, "a node responds again")
-		if used := peek(t, n, "quota", d.key("stranger")).Used; used != 0 {
+		if used := fixture.Peek(t, n, "quota", d.key("stranger")).Used; used != 0 {
 			t.Error("a check was sent while the breaker was open")
 		}
 	})

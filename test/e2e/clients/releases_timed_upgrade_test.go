@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/internal/packages"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/released"
@@ -62,11 +63,11 @@ func TestClientsBesideAnOldNode(t *testing.T) {
 		}
 		lenient, both := b.connect(d, "allow", 1), check{Limits: []string{"rps", "twenty"}, Key: "old"}
 		paused, waited := lenient.pause(both, time.Minute), lenient.call("wait", both)
-		if paused.Failure != "invalid_argument" || waited.Failure != "invalid_argument" || peek(t, n, "rps", d.key("old")).Remaining != 5 {
+		if paused.Failure != "invalid_argument" || waited.Failure != "invalid_argument" || fixture.Peek(t, n, "rps", d.key("old")).Remaining != 5 {
 			t.Errorf("a pause: %+v, and a wait for two limits: %+v, expected refusals that take nothing", paused, waited)
 		}
 		b.lose.Store(&loss)
-		if r := c.call("check", check{Limit: "quota", Key: "k"}); r.Failure != "in doubt" || peek(t, n, "quota", d.key("k")).Used != 1 {
+		if r := c.call("check", check{Limit: "quota", Key: "k"}); r.Failure != "in doubt" || fixture.Peek(t, n, "quota", d.key("k")).Used != 1 {
 			t.Errorf("a take whose response was lost: %+v, expected it to count once", r)
 		}
 	})

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/wait"
 )
@@ -76,12 +77,12 @@ func (s service) byUser(t *testing.T) {
 			t.Errorf("request %d got %d %v, expected %d", i+1, got.Status, got.Header, status)
 		}
 	}
-	if left := peek(t, s.node, "default", key).Remaining; left != 0 {
+	if left := fixture.Peek(t, s.node, "default", key).Remaining; left != 0 {
 		t.Errorf("the user has %d tokens left", left)
 	}
 	anonymous := fmt.Sprint("127.0.2.", slices.Index(frameworks, s.name)+1)
 	s.get(t, anonymous, "/export?request=forged&connection=forged")
-	if left := peek(t, s.node, "default", anonymous).Remaining; left != 2 {
+	if left := fixture.Peek(t, s.node, "default", anonymous).Remaining; left != 2 {
 		t.Errorf("the address of a client without a user has %d tokens left, expected 2", left)
 	}
 }

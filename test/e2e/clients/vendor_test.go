@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/wait"
 )
@@ -91,7 +92,7 @@ func refusedWaits(t *testing.T, c client, n *harness.Node) {
 			t.Errorf("%+v: %+v", w, r)
 		}
 	}
-	if a := peek(t, n, "hourly", c.key("refused")); a.Remaining != 1 {
+	if a := fixture.Peek(t, n, "hourly", c.key("refused")); a.Remaining != 1 {
 		t.Errorf("waits that failed have left %d tokens, expected 1", a.Remaining)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/wait"
 )
@@ -75,7 +76,7 @@ func TestWaitsThatReserveDespiteACancellation(t *testing.T) {
 
 		c.call("wait", check{Limit: "locking", Key: "k", Cost: cost(40)})
 		c.during(t, func() { giveUp("locking", 1, 0) })
-		if r := giveUp("locking", 2, 0); r.Failure != "cancelled" || peek(t, n, "locking", c.key("k")).Locked {
+		if r := giveUp("locking", 2, 0); r.Failure != "cancelled" || fixture.Peek(t, n, "locking", c.key("k")).Locked {
 			t.Errorf("%+v: a cancellation during an outage must not lead to a lockout", r)
 		}
 	})

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/wait"
 )
@@ -25,7 +26,7 @@ const workerLimits = `limits:
 func (c client) lacking(t *testing.T, n *harness.Node, key string) int64 {
 	t.Helper()
 	const token = 10 * 60_000 // ms
-	return (peek(t, n, "tokens", c.key(key)).ResetAfterMS + token - 1) / token
+	return (fixture.Peek(t, n, "tokens", c.key(key)).ResetAfterMS + token - 1) / token
 }
 
 // An outage is a wire that a test can cut and restore.
@@ -76,7 +77,7 @@ func TestSettlingWhileOthersWait(t *testing.T) {
 		trial := check{Limit: "trial", Key: "k", Cost: cost(32)}
 		c.call("check", trial)
 		c.settle(c.call("check", trial), "trial", 4)
-		if a := peek(t, n, "trial", c.key("k")); a.Remaining != 8 {
+		if a := fixture.Peek(t, n, "trial", c.key("k")); a.Remaining != 8 {
 			t.Errorf("%+v, expected no refund for a check that only shadow mode has allowed", a)
 		}
 	})

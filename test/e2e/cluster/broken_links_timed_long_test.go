@@ -221,7 +221,7 @@ func TestBrokenLinkInRedisMode(t *testing.T) {
 	harness.NeedHosts(t)
 	t.Parallel()
 	// The nodes' hosts do not reach a Redis on loopback, and an edit needs none.
-	c := harness.Start(t, harness.Config{Nodes: 3, Hosts: true, Flags: []string{"--backend", "redis", "--redis-url", "redis://127.0.0.1:6379"}})
+	c := harness.Start(t, harness.Config{Nodes: 3, Hosts: true, Flags: fixture.RedisMode("redis://127.0.0.1:6379")})
 	a, b := c.Nodes()[0], c.Nodes()[1]
 	links := harness.Between(c.Nodes()[:1], c.Nodes()[1:2])
 	c.Break(false, links...)

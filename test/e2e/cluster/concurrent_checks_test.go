@@ -21,7 +21,7 @@ func twentyOfAHundred(t *testing.T, rounds int) {
 	}{
 		{"cluster", func(*testing.T) []string { return nil }},
 		{"redis", func(t *testing.T) []string {
-			return []string{"--backend", "redis", "--redis-url", redistest.Start(t).URL()}
+			return fixture.RedisMode(redistest.Start(t).URL())
 		}},
 	}
 	for _, mode := range modes {

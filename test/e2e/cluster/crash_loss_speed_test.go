@@ -35,20 +35,11 @@ func TestLossOfACrash(t *testing.T) {
 
 func keysOwned(t *testing.T, owner *harness.Node, prefix string, count int) (keys []string) {
 	for i := 0; len(keys) < count; i++ {
-		if a := peekCounted(t, owner, fmt.Sprint(prefix, "-", i)); a.Node == owner.ID {
+		if a := fixture.Peek(t, owner, "counted", fmt.Sprint(prefix, "-", i)); a.Node == owner.ID {
 			keys = append(keys, a.Key)
 		}
 	}
 	return keys
-}
-
-func peekCounted(t *testing.T, n *harness.Node, key string) (a harness.Answer) {
-	wait.For(t, harness.Slow, "a decision", func() bool {
-		var err error
-		a, err = n.Check(fixture.InTime(t), harness.Check{Limit: "counted", Key: key, Cost: new(int64)})
-		return err == nil && !a.Degraded
-	})
-	return a
 }
 
 // oldestLost has one caller for each key send checks to the victim until that is killed.
@@ -72,7 +63,7 @@ func oldestLost(t *testing.T, victim, survivor *harness.Node, keys []string) (ag
 	victim.Kill()
 	callers.Wait()
 	for i, key := range keys {
-		switch kept := int(peekCounted(t, survivor, key).Used); {
+		switch kept := int(fixture.Peek(t, survivor, "counted", key).Used); {
 		case kept > len(allowed[i])+1: // one was in flight
 			t.Errorf("%s has a usage of %d after %d checks", key, kept, len(allowed[i]))
 		case kept < len(allowed[i]):

@@ -112,7 +112,7 @@ func TestDoctorNoticesAWrongClock(t *testing.T) {
 	for name, config := range map[string]harness.Config{
 		"one": {Nodes: 1}, "two": {Nodes: 2}, "three": {Nodes: 3},
 		"failover": {Nodes: 3, Flags: []string{"--redis-url", "redis://127.0.0.1:1"}}, // only the other nodes can tell the time
-		"redis":    {Nodes: 1, Flags: []string{"--backend", "redis", "--redis-url", redistest.Start(t).URL()}},
+		"redis":    {Nodes: 1, Flags: fixture.RedisMode(redistest.Start(t).URL())},
 	} {
 		t.Run(name, func(t *testing.T) {
 			config.Unsteady = true
@@ -122,9 +122,7 @@ func TestDoctorNoticesAWrongClock(t *testing.T) {
 				n.Clock = time.Second // with 0, an unsteady clock jumps
 			}
 			wrong.Clock = time.Hour
-			for _, n := range c.Nodes() {
-				n.Start()
-			}
+			c.StartAll()
 			awaitDoctor(t, asked, "clock: ")
 			wrong.Leave()
 			wrong.Clock = time.Second

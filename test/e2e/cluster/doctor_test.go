@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/redistest"
 	"github.com/tokenring/tokenring/test/support/wait"
@@ -59,7 +60,7 @@ func awaitDoctor(t *testing.T, n *harness.Node, finding string, args ...string) 
 func TestDoctorInRedisMode(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	c := harness.Start(t, harness.Config{Nodes: 2, Flags: []string{"--backend", "redis", "--redis-url", server.URL()}})
+	c := harness.Start(t, harness.Config{Nodes: 2, Flags: fixture.RedisMode(server.URL())})
 	asked := c.Nodes()[0]
 	awaitDoctor(t, asked, "")
 	server.Kill()

@@ -19,7 +19,7 @@ func TestEditsThroughIsolatedNodes(t *testing.T) {
 	t.Parallel()
 	for name, flags := range map[string]func(*testing.T) []string{
 		"memory": func(*testing.T) []string { return nil },
-		"redis":  func(t *testing.T) []string { return redisMode(redistest.Start(t).URL()) },
+		"redis":  func(t *testing.T) []string { return fixture.RedisMode(redistest.Start(t).URL()) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -27,9 +26,7 @@ func TestLookupGivesCommandsThatWork(t *testing.T) {
 	const credential, awkward = "sk-made-up", "-it's $HOME;\n\u202e"
 	bash, redis := testneed.Program(t, "bash"), redistest.Start(t)
 	rules := filepath.Join(t.TempDir(), "envoy.yaml")
-	if err := os.WriteFile(rules, []byte("domain: shop.eu\ndescriptors: [{key: user, rate_limit: {unit: year, requests_per_unit: 1}}]"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	fixture.WriteFile(t, rules, "domain: shop.eu\ndescriptors: [{key: user, rate_limit: {unit: year, requests_per_unit: 1}}]")
 	commands := regexp.MustCompile(`(?m)^ +tokenring (.*)$`)
 	for backend, flags := range map[string][]string{"cluster": nil, "redis": {"--backend", "redis", "--redis-url", redis.URL()}} {
 		t.Run(backend, func(t *testing.T) {
@@ -148,7 +145,7 @@ func TestLookupMissesNothingThatDenies(t *testing.T) {
 
 func TestLookupFailsWithoutAResponse(t *testing.T) {
 	redis := redistest.Start(t)
-	n := harness.Start(t, harness.Config{Nodes: 1, Limits: lookupLimits, Flags: []string{"--backend", "redis", "--redis-url", redis.URL()}}).Nodes()[0]
+	n := harness.Start(t, harness.Config{Nodes: 1, Limits: lookupLimits, Flags: fixture.RedisMode(redis.URL())}).Nodes()[0]
 	redis.Kill()
 	out, err := exec.Command(harness.Binary(t), "key", "show", "--all-limits", "ann", "--admin", n.Admin).CombinedOutput()
 	for _, want := range []string{"The usage in 5 limits is unknown.", "No response for api, default, jobs, tokens, total.", "no response from Redis"} {

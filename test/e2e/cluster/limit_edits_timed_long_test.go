@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -170,8 +169,7 @@ func TestEditsOutliveARollingRestart(t *testing.T) {
 // node that holds its bucket, also if the bucket comes from a node with the old file.
 func TestANewFileIsRolledOut(t *testing.T) {
 	path := func(burst int) string {
-		p := filepath.Join(t.TempDir(), "limits.yaml")
-		fixture.WriteFile(t, p, fmt.Sprintf("limits:\n  - {name: api, rate: 0, burst: %d}\n", burst))
+		p := fixture.LimitsFile(t, fmt.Sprintf("limits:\n  - {name: api, rate: 0, burst: %d}\n", burst))
 		return p
 	}
 	c := harness.New(t, harness.Config{Nodes: 3})

@@ -149,9 +149,7 @@ func TestBlockedUDPIsNoticed(t *testing.T) {
 	harness.NeedHosts(t)
 	c := harness.New(t, harness.Config{Nodes: 2, Hosts: true})
 	c.BlockUDP()
-	for _, n := range c.Nodes() {
-		n.Start()
-	}
+	c.StartAll()
 	c.WaitReady()
 	n := c.Nodes()[0]
 	wait.For(t, harness.Slow, "the log to name UDP", func() bool {

@@ -28,9 +28,7 @@ func TestStartsAtOnce(t *testing.T) {
 			c := harness.New(t, harness.Config{Nodes: 3})
 			for range 2 {
 				begin := time.Now()
-				for _, n := range c.Nodes() {
-					n.Start()
-				}
+				c.StartAll()
 				wait.For(t, harness.Slow, "three ready nodes", func() bool {
 					return !slices.ContainsFunc(c.Nodes(), func(n *harness.Node) bool { return !n.Ready() })
 				})

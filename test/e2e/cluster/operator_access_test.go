@@ -3,7 +3,6 @@ package cluster
 import (
 	"net"
 	"net/http"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -21,9 +20,7 @@ func TestOperatorsElsewhere(t *testing.T) {
 	a.Addrs = []net.IP{own}
 	cert, key, ca := a.Issue(t, dir, "node")
 	tokens := filepath.Join(dir, "tokens.yaml")
-	if err := os.WriteFile(tokens, []byte("tokens: [{name: operator, token: administrates-all, may: [admin]}]"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	fixture.WriteFile(t, tokens, "tokens: [{name: operator, token: administrates-all, may: [admin]}]")
 	n := harness.New(t, harness.Config{Nodes: 1, Flags: []string{"--require-secure", "--tokens", tokens, "--tls-cert", cert, "--tls-key", key}}).Nodes()[0]
 	elsewhere := func(addr string) string { return strings.Replace(addr, "127.0.0.1", own.String(), 1) }
 	metrics := elsewhere(n.GRPC) // gRPC uses this port on loopback only

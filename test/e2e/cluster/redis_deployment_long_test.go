@@ -3,28 +3,19 @@
 package cluster
 
 import (
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/redistest"
 	"github.com/tokenring/tokenring/test/support/wait"
 )
 
-func fileOfEachKind(t *testing.T, size int) (path string) {
-	path = filepath.Join(t.TempDir(), "limits.yaml")
-	if err := os.WriteFile(path, []byte(limitsOfEachKind(size)), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return path
-}
-
 func TestRestartDeploysALimitsFile(t *testing.T) {
 	for backend, config := range map[string]harness.Config{
 		"memory": {Nodes: 1, Data: true},
-		"redis":  {Nodes: 1, Flags: redisMode(redistest.Start(t).URL())},
+		"redis":  {Nodes: 1, Flags: fixture.RedisMode(redistest.Start(t).URL())},
 	} {
 		t.Run(backend, func(t *testing.T) {
 			cluster := harness.Start(t, config)
@@ -33,7 +24,7 @@ func TestRestartDeploysALimitsFile(t *testing.T) {
 				size, checks, allowed int
 				byCommand             bool
 			}{{10, 20, 10, false}, {100, 5, 5, false}, {20, 20, 5, false}, {25, 20, 5, true}, {32, 20, 7, false}} {
-				if file := fileOfEachKind(t, step.size); step.byCommand {
+				if file := fixture.LimitsFile(t, limitsOfEachKind(step.size)); step.byCommand {
 					n.Command("limits", "apply", file)
 				} else {
 					n.Leave()
@@ -56,7 +47,7 @@ func TestRedisThatRefusesWritesLiftsNoLimit(t *testing.T) {
 	} {
 		t.Run(cause, func(t *testing.T) {
 			server := redistest.Start(t)
-			nodes := harness.Start(t, harness.Config{Nodes: 2, Flags: redisMode(server.URL()), Limits: limitsOfEachKind(10)}).Nodes()
+			nodes := harness.Start(t, harness.Config{Nodes: 2, Flags: fixture.RedisMode(server.URL()), Limits: limitsOfEachKind(10)}).Nodes()
 			expectAllowedOf(t, 6, 6, harness.Check{Limit: "paced", Key: "used"}, nodes...)
 			for _, limit := range append(eachKind, "login") {
 				expectAllowedOf(t, 10, 10, harness.Check{Limit: limit, Key: "spent"}, nodes...)

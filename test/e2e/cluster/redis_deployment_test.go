@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/redistest"
 	"github.com/tokenring/tokenring/test/support/wait"
@@ -23,8 +24,6 @@ func limitsOfEachKind(size int) string {
 - {name: paced, rate: 1/d, burst: %[1]d, max_wait: 1s}
 - {name: login, window: %[1]d/1h, lockout: 1h}`, size)
 }
-
-func redisMode(url string) []string { return []string{"--backend", "redis", "--redis-url", url} }
 
 // expectAllowedOf sends a check so many times, to the nodes in turn. It returns how many responses were degraded.
 func expectAllowedOf(t *testing.T, expected, times int, c harness.Check, nodes ...*harness.Node) (degraded int) {
@@ -50,7 +49,7 @@ func expectAllowedOf(t *testing.T, expected, times int, c harness.Check, nodes .
 
 // During a rolling restart, nodes allow what the larger file does, and no more.
 func TestNodesWithDifferentFilesShareRedis(t *testing.T) {
-	flags := redisMode(redistest.Start(t).URL())
+	flags := fixture.RedisMode(redistest.Start(t).URL())
 	small := harness.Start(t, harness.Config{Nodes: 1, Flags: flags, Limits: limitsOfEachKind(5)}).Nodes()[0]
 	large := harness.Start(t, harness.Config{Nodes: 1, Flags: flags, Limits: limitsOfEachKind(20)}).Nodes()[0]
 	for _, limit := range eachKind {
@@ -61,7 +60,7 @@ func TestNodesWithDifferentFilesShareRedis(t *testing.T) {
 // The debts of a flood would otherwise fill Redis again whenever it has room.
 func TestRefusedUsageOfARateExpires(t *testing.T) {
 	server := redistest.Start(t, "--maxmemory", "1")
-	n := harness.Start(t, harness.Config{Nodes: 1, Flags: redisMode(server.URL())}).Nodes()[0]
+	n := harness.Start(t, harness.Config{Nodes: 1, Flags: fixture.RedisMode(server.URL())}).Nodes()[0]
 	if answers, err := harness.Checks(t.Context(), n.HTTP, harness.Keys("default", "invented", 0, 500, 1)); err != nil || !answers[0].Degraded {
 		t.Fatalf("expected degraded responses: %v", err)
 	}

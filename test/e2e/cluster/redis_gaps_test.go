@@ -32,7 +32,7 @@ func TestGapsInRedisMode(t *testing.T) {
 	c := harness.New(t, harness.Config{Limits: `limits:
 - {name: api, quota: 500/876000h, keep_usage: 35d}
 - {name: other, quota: 500/876000h, keep_usage: 35d}`})
-	direct, proxied := redisMode(server.URL()), redisMode("redis://"+proxy.Addr())
+	direct, proxied := fixture.RedisMode(server.URL()), fixture.RedisMode("redis://"+proxy.Addr())
 	reporter, debtor := c.Add(), c.Add()
 	reporter.Start(direct...)
 	debtor.Start(proxied...)

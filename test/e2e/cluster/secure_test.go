@@ -32,9 +32,7 @@ func TestTrustedClients(t *testing.T) {
 	tokens := filepath.Join(dir, "tokens.yaml")
 	write := func(text string) {
 		t.Helper()
-		if err := os.WriteFile(tokens, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		fixture.WriteFile(t, tokens, text)
 	}
 	write("tokens: [{name: gateway, token: checks-for-others, may: [key]}, {name: operator, token: administrates-all, may: [admin]}]")
 	c := harness.New(t, harness.Config{Nodes: 1, Limits: loadLimits, Flags: []string{

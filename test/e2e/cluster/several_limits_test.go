@@ -49,13 +49,7 @@ func TestSeveralLimitsAtOnce(t *testing.T) {
 // tokens returns how many tokens a bucket has left.
 func tokens(t *testing.T, n *harness.Node, limit, key string) int64 {
 	t.Helper()
-	var last harness.Answer
-	wait.For(t, harness.Slow, "a decision", func() bool {
-		a, err := n.Check(fixture.InTime(t), harness.Check{Limit: limit, Key: key, Cost: new(int64(0))})
-		last = a
-		return err == nil && !a.Degraded
-	})
-	return last.Remaining
+	return fixture.Peek(t, n, limit, key).Remaining
 }
 
 // Many checks need two limits, and the owner of one bucket stalls and is killed. The bucket of the other limit has

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/redistest"
 )
@@ -26,7 +27,7 @@ func sendToTrial(t *testing.T, nodes ...*harness.Node) {
 }
 
 func TestShadowTopWithRedis(t *testing.T) {
-	flags := []string{"--backend", "redis", "--redis-url", redistest.Start(t).URL()}
+	flags := fixture.RedisMode(redistest.Start(t).URL())
 	nodes := harness.Start(t, harness.Config{Nodes: 2, Limits: shadowTopLimits, Flags: flags}).Nodes()
 	sendToTrial(t, nodes...)
 	if got := nodes[0].Command("top", "trial"); !regexp.MustCompile(`SHADOW DENIED\nacme +9\n$`).MatchString(got) {

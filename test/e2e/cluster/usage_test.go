@@ -104,7 +104,7 @@ func TestUsageAfterEvictions(t *testing.T) {
 
 func TestUsageInRedis(t *testing.T) {
 	server := redistest.Start(t)
-	flags := []string{"--backend", "redis", "--redis-url", server.URL()}
+	flags := fixture.RedisMode(server.URL())
 	nodes := harness.Start(t, harness.Config{Nodes: 2, Flags: flags, Limits: exportLimits}).Nodes()
 	used := fixture.ChargeKeys(t, nodes[0], 3000, 1)
 	all, pages := pagesOf(t, nodes, func(int) {})

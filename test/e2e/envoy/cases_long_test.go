@@ -4,22 +4,21 @@ package envoy
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/encoding/protojson"
+
+	"github.com/tokenring/tokenring/test/internal/fixture"
 )
 
 // Cases 18, 25, 26 and 28: nodes that run under the name of the reference server take its variables.
 func TestVariables(t *testing.T) {
 	dir := filepath.Dir(configFile(t, config))
 	more := "domain: shop\ndescriptors: [{key: colour, rate_limit: {unit: day, requests_per_unit: 3}}]"
-	if err := os.WriteFile(filepath.Join(dir, "more.yaml"), []byte(more), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	fixture.WriteFile(t, filepath.Join(dir, "more.yaml"), more)
 	for _, c := range []struct {
 		variable, descriptor, want string
 	}{

@@ -13,6 +13,7 @@ import (
 	rlsv3 "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
 	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/wait"
 )
@@ -196,9 +197,7 @@ func TestChangedRules(t *testing.T) {
 		ask.ask(0, "user=u1")
 	}
 	write := func(name, text string) {
-		if err := os.WriteFile(filepath.Join(filepath.Dir(path), name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		fixture.WriteFile(t, filepath.Join(filepath.Dir(path), name), text)
 	}
 	everywhere := func(what, descriptor, want string) {
 		t.Helper()

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/repo"
 	"github.com/tokenring/tokenring/test/support/wait"
@@ -34,9 +35,7 @@ var config = func() string {
 func configFile(t *testing.T, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "shop.yaml")
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	fixture.WriteFile(t, path, text)
 	return path
 }
 

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/redistest"
 )
@@ -27,7 +28,7 @@ var patient = []string{"--forward-timeout", "20s"}
 func inBothBackends(t *testing.T, test func(t *testing.T, flags []string)) {
 	t.Run("cluster", func(t *testing.T) { test(t, patient) })
 	t.Run("redis", func(t *testing.T) {
-		test(t, slices.Concat(patient, []string{"--backend", "redis", "--redis-url", redistest.Start(t).URL()}))
+		test(t, slices.Concat(patient, fixture.RedisMode(redistest.Start(t).URL())))
 	})
 }
 

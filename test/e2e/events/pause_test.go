@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/redistest"
 	"github.com/tokenring/tokenring/test/support/wait"
@@ -302,7 +303,7 @@ func TestPausesWithoutAnOwner(t *testing.T) {
 
 // Redis mode accepts max_pause, but has no pauses.
 func TestNothingIsPausedInRedis(t *testing.T) {
-	flags := slices.Concat(patient, []string{"--backend", "redis", "--redis-url", redistest.Start(t).URL()})
+	flags := slices.Concat(patient, fixture.RedisMode(redistest.Start(t).URL()))
 	nodes := harness.Start(t, harness.Config{Nodes: 1, Limits: vendorLimits, Flags: flags}).Nodes()
 	send(t, nodes, 3, harness.Check{Limit: "requests", Key: "vendor"})
 	expectOutput(t, nodes[0], "key unlock requests vendor", 0, "7 of 10 left", "nothing has changed")

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 )
 
@@ -76,9 +77,7 @@ func TestTrialLimits(t *testing.T) {
 
 func TestSuggestForAnEnvoyRule(t *testing.T) {
 	rules := filepath.Join(t.TempDir(), "rules.yaml")
-	if err := os.WriteFile(rules, []byte("{domain: shop, descriptors: [{key: user, rate_limit: {unit: day, requests_per_unit: 5}}]}"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	fixture.WriteFile(t, rules, "{domain: shop, descriptors: [{key: user, rate_limit: {unit: day, requests_per_unit: 5}}]}")
 	n := harness.Start(t, harness.Config{Nodes: 1, Flags: []string{"--envoy-config", rules}}).Nodes()[0]
 	expectOutput(t, n, "limits suggest envoy:shop.user", 0, "it takes 24h to refill", "shadow_mode: true")
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/wait"
 )
@@ -166,9 +167,5 @@ func TestHAProxyReleasesTheSlotsOfSeveralRules(t *testing.T) {
 
 func remainingOf(t *testing.T, node *harness.Node, limit, key string) int64 {
 	t.Helper()
-	answer, err := node.Check(t.Context(), harness.Check{Limit: limit, Key: key, Cost: new(int64)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return answer.Remaining
+	return fixture.MustCheck(t, node, harness.Check{Limit: limit, Key: key}, 0).Remaining
 }

@@ -33,9 +33,7 @@ func Run(t testing.TB, s Schedule, unsteady bool) History {
 	for range s.Nodes {
 		r.add()
 	}
-	for _, n := range c.Nodes() {
-		n.Start()
-	}
+	c.StartAll()
 	c.WaitSettled(true)
 	r.w = startWorkload(t, s.Clients, limits, c.Nodes())
 	defer r.w.end()

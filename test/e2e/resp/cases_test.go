@@ -6,13 +6,13 @@ import (
 	"crypto/x509"
 	"fmt"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/certs"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/redistest"
@@ -44,7 +44,7 @@ func TestAnswersOfRedisCell(t *testing.T) {
 		t.Run(backend, func(t *testing.T) {
 			var flags []string
 			if backend == "redis" {
-				flags = []string{"--backend", "redis", "--redis-url", redistest.Start(t).URL()}
+				flags = fixture.RedisMode(redistest.Start(t).URL())
 			}
 			var wires []*redistest.Wire
 			for i, n := range harness.Start(t, config(3, flags...)).Nodes() {
@@ -101,9 +101,7 @@ func TestTLSAndTokens(t *testing.T) {
 	const token = "3f9a1c7e5b2d8046e1a7c39b"
 	cert, key, ca := certs.New(t).Issue(t, t.TempDir(), "node")
 	tokens := filepath.Join(t.TempDir(), "tokens.yaml")
-	if err := os.WriteFile(tokens, []byte("anonymous: true\ntokens: [{name: a, token: "+token+", may: [key]}]"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	fixture.WriteFile(t, tokens, "anonymous: true\ntokens: [{name: a, token: "+token+", may: [key]}]")
 	n := harness.New(t, config(1, "--tls-cert", cert, "--tls-key", key, "--tls-client-ca", ca, "--tokens", tokens, "--trusted-callers", "")).Nodes()[0]
 	n.Start()
 	wait.For(t, harness.Slow, "the node to be ready", func() bool { return strings.Contains(n.Log(), "msg=ready") })

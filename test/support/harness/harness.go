@@ -100,11 +100,26 @@ func New(tb testing.TB, c Config) *Cluster {
 func Start(tb testing.TB, c Config) *Cluster {
 	tb.Helper()
 	cl := New(tb, c)
-	for _, n := range cl.Nodes() {
-		n.Start()
-	}
+	cl.StartAll()
 	cl.WaitReady()
 	return cl
+}
+
+// StartAll starts each node, and does not wait.
+func (c *Cluster) StartAll() {
+	c.tb.Helper()
+	for _, n := range c.Nodes() {
+		n.Start()
+	}
+}
+
+// StartAllAs is StartAll with another [Node.Program], such as that of [Released].
+func (c *Cluster) StartAllAs(program string) {
+	c.tb.Helper()
+	for _, n := range c.Nodes() {
+		n.Program = program
+	}
+	c.StartAll()
 }
 
 // Nodes returns all nodes, in the order they were added.
