@@ -3,9 +3,11 @@
 package upgrade
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
+	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/released"
@@ -29,7 +31,9 @@ func TestKindsBesideAnOldNode(t *testing.T) {
 			c.WaitSettled(true)
 			n := c.Nodes()[0]
 			reply, err := harness.Do(fixture.InTime(t), "PUT", "http://"+n.Admin+"/v1/limits/new", []byte(`{"quota":"5/day"}`), nil)
-			if want := `cannot be used before all nodes understand it: upgrade ` + old.ID + ` first`; err != nil || !strings.Contains(string(reply.Body), want) {
+			refusal := &limits.OlderNodesError{Limit: "new", Nodes: []string{old.ID}}
+			want := fmt.Sprintf("%q", refusal)
+			if err != nil || !strings.Contains(string(reply.Body), want) {
 				t.Errorf("a quota by a command: %s, %v, want %s", reply.Body, err, want)
 			}
 			for _, limit := range []string{"daily", "reports"} {
@@ -37,9 +41,7 @@ func TestKindsBesideAnOldNode(t *testing.T) {
 					t.Errorf("%s beside an old node: %+v, %v, want the answer of its failure policy", limit, a, err)
 				}
 			}
-			wait.For(t, harness.Slow, "a warning that names the old node", func() bool {
-				return strings.Contains(n.Log(), "too old for limits that use quota or concurrent") && strings.Contains(n.Log(), "older="+old.ID)
-			})
+			n.WaitLogged(`level=WARN .*quota.*concurrent.* older=` + old.ID)
 			fixture.Spend(t, c.Nodes(), "plain", 10, true)
 			fixture.Spend(t, c.Nodes(), "plain", 1, false)
 

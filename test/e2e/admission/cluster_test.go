@@ -9,7 +9,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"strings"
 	"testing"
 
 	"google.golang.org/grpc"
@@ -186,7 +185,7 @@ func TestEnvoyWithoutListedCallers(t *testing.T) {
 				t.Errorf("anonymous %t, %s: admitted %t over gRPC and %t in JSON, want %t", anonymous, who.name, grpc, json, want)
 			}
 		}
-		if warned := strings.Contains(n.Log(), "with anonymous: false, an Envoy needs"); warned == anonymous {
+		if warned := n.CountLogged(`level=WARN .*anonymous: false.* envoy-callers=`) > 0; warned == anonymous {
 			t.Errorf("anonymous %t: the log warns: %t", anonymous, warned)
 		}
 	}

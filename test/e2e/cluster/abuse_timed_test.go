@@ -40,7 +40,7 @@ func TestConnectionsOfOneAddress(t *testing.T) {
 	if open != 20 || refused != 80 {
 		t.Errorf("%d of 100 connections of one address were served and %v refused, want 20 and 80", open, refused)
 	}
-	if lines := strings.Count(n.Log(), "too many connections or streams"); lines != 1 || !strings.Contains(n.Log(), "peer=127.0.0.2") {
+	if lines := n.CountLogged(`level=WARN .* most=\d+ refused=`); lines != 1 || !strings.Contains(n.Log(), "peer=127.0.0.2") {
 		t.Errorf("%d log lines report the refusals, want one that names the address:\n%s", lines, n.Log())
 	}
 	if a, err := n.Check(fixture.InTime(t), harness.Check{Key: "k"}); err != nil || !a.Allowed {

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tokenring/tokenring/node/replication"
 	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/wait"
@@ -22,7 +23,7 @@ func TestStopFailsIfTheNextOwnerCannotSave(t *testing.T) {
 	c := startBilled(t, 2)
 	fixture.ChargeKeys(t, c.Nodes()[0], 200, 1)
 	c.Nodes()[0].LimitFiles(8 << 10)
-	wantFailedExit(t, c.Nodes()[1], "could not write them to its --data")
+	wantFailedExit(t, c.Nodes()[1], replication.ErrNotSaved.Error())
 }
 
 func TestKeepUsageAddedWithoutData(t *testing.T) {

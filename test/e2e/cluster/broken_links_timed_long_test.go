@@ -206,8 +206,8 @@ func TestLinkThatFlapsAndHeals(t *testing.T) {
 	if !maps.Equal(epochs(t, c.Cluster), owners) {
 		t.Error("partitions have moved")
 	}
-	for _, line := range []string{"a link is broken", "a broken link works again"} {
-		if n := strings.Count(from.Log(), line); n != 1 {
+	for _, line := range []string{`level=WARN .* member=\S+ port=.* via=`, `level=INFO .* member=\S+ port=`} {
+		if n := from.CountLogged(line); n != 1 {
 			t.Errorf("%q is logged %d times, want once", line, n)
 		}
 	}

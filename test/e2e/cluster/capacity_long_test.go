@@ -106,8 +106,9 @@ func TestRestartsNearTheCap(t *testing.T) {
 		n.Restart(flags...)
 	}
 	intact("a full cluster restart")
-	fixture.WaitForLog(t, fullest, "could not lose a node without evicting")
-	waitForAdvice(t, nodes[0], "could not lose a node without evicting")
+	const noHeadroom = "could not lose a node without evicting"
+	fixture.WaitForLog(t, fullest, noHeadroom)
+	waitForAdvice(t, nodes[0], noHeadroom)
 	for i, n := range nodes {
 		n.Leave()
 		fixture.Use(t, nodes[(i+1)%3], "flood-plan", fmt.Sprint("new", i, "-"), newKeys, 1)

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -74,14 +73,16 @@ func TestWarningsOfLostUsage(t *testing.T) {
 	first, last := c.Nodes()[0], c.Nodes()[1]
 	last.Command("limits", "set", "daily", "--quota", "10/day")
 	last.Command("limits", "set", "hourly", "--quota", "10/hour")
-	fixture.WaitForLog(t, last, "without --data, so its usage is lost", "limits=flood-plan,plan", "limits=daily", "envoy:shop.user")
+	for _, limits := range []string{"flood-plan,plan", "daily", `\S*envoy:shop.user`} {
+		last.WaitLogged(`level=WARN .*--data.* limits=` + limits)
+	}
 	fixture.Use(t, last, "flood-plan", "f", 1000, 1)
-	fixture.WaitForLog(t, last, "buckets with usage were evicted", "limit=flood-plan")
+	last.WaitLogged(`level=WARN .*--max-keys.* limit=flood-plan buckets=`)
 	waitForAdvice(t, last, "limits: flood-plan")
 	first.Leave()
 	last.Leave()
-	const lastNode = "this is the last node"
-	if strings.Contains(first.Log(), lastNode) || !strings.Contains(last.Log(), lastNode) || regexp.MustCompile("WARN.*hourly").MatchString(last.Log()) {
+	const lastNode = `level=WARN .*--data.* buckets=`
+	if first.CountLogged(lastNode) > 0 || last.CountLogged(lastNode) == 0 || last.CountLogged("WARN.*hourly") > 0 {
 		t.Error("want a warning of the last node alone, and none of an hourly quota")
 	}
 }

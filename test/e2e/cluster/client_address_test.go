@@ -61,8 +61,8 @@ func TestUnexpectedProxyProtocol(t *testing.T) {
 		flags  []string
 		advice string
 	}{
-		{nil, "127.0.0.2 speaks the PROXY protocol, so its requests cannot be read"},
-		{[]string{"--proxy-protocol"}, "127.0.0.2 speaks the PROXY protocol but is not a trusted proxy"},
+		{nil, `127.0.0.2 .*PROXY.*--proxy-protocol.*--trusted-proxies`},
+		{[]string{"--proxy-protocol"}, `127.0.0.2 [^-]*PROXY[^-]*--trusted-proxies`}, // and no other flag
 	} {
 		n := alone(t, append(c.flags, "--trusted-proxies", "127.0.0.1")...)
 		for version := byte(1); version <= 2; version++ {
@@ -70,8 +70,8 @@ func TestUnexpectedProxyProtocol(t *testing.T) {
 				t.Errorf("with %q: HTTP answers %d to %s, want 400", c.flags, status, got)
 			}
 		}
-		if log := n.Log(); strings.Count(log, c.advice) != 1 {
-			t.Errorf("with %q: the log does not say once %q:\n%s", c.flags, c.advice, log)
+		if n.CountLogged(c.advice) != 1 {
+			t.Errorf("with %q: the log does not say once %q:\n%s", c.flags, c.advice, n.Log())
 		}
 	}
 }
@@ -151,8 +151,8 @@ func TestClientIPHeader(t *testing.T) {
 			}
 		}
 	}
-	if advice := "its value is an IP address and is ignored"; strings.Count(n.Log(), advice) != 1 {
-		t.Errorf("the log says %d times that X-Real-Ip is ignored, want once:\n%s", strings.Count(n.Log(), advice), n.Log())
+	if count := n.CountLogged(`level=WARN .*--client-ip-header X-Real-Ip`); count != 1 {
+		t.Errorf("the log says %d times that X-Real-Ip is ignored, want once:\n%s", count, n.Log())
 	}
 }
 
@@ -165,7 +165,7 @@ func TestWrongProxiesAreNoticed(t *testing.T) {
 		}
 	}
 	wait.For(t, harness.Slow, "one line about the gateway", func() bool {
-		return strings.Count(n.Log(), "127.0.0.1 forwards client addresses but is not a trusted proxy") == 1
+		return n.CountLogged(`level=WARN .*127.0.0.1 .*--trusted-proxies`) == 1
 	})
 	for _, all := range []string{"0.0.0.0/0", "10.0.0.0/8,::/0"} {
 		if n := alone(t, "--trusted-proxies", all); !strings.Contains(n.Log(), "check=callers") {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -67,12 +68,12 @@ func TestPeriodThroughEachCaller(t *testing.T) {
 			used        int64
 		}{
 			{-100, other, "", 500},
-			{-100, "2026-12", "is not the id of a period", 0},
-			{-100, estimate.Period + strings.Repeat("z", 100), "is not the id of a period", 0},
-			{100, estimate.Period, "only a refund can name a period", 0},
+			{-100, "2026-12", "period: .*2026-12", 0},
+			{-100, estimate.Period + strings.Repeat("z", 100), "period: .*zzz", 0},
+			{100, estimate.Period, "period: .*cost", 0},
 			{-100, estimate.Period, "", 400},
 		} {
-			if a, err := call(key, c.cost, c.period); a.Used != c.used || (err != nil) != (c.err != "") || !strings.Contains(fmt.Sprint(err), c.err) {
+			if a, err := call(key, c.cost, c.period); a.Used != c.used || (err != nil) != (c.err != "") || !regexp.MustCompile(c.err).MatchString(fmt.Sprint(err)) {
 				t.Errorf("%s: cost %d in %.20q: %d used, error %v, want %d and %q", key, c.cost, c.period, a.Used, err, c.used, c.err)
 			}
 		}

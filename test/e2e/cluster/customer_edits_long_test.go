@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	nodeusage "github.com/tokenring/tokenring/node/usage"
 	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 )
@@ -107,7 +108,7 @@ func TestResetOfAllKeysFailsWhileSomeAreOnlyOnAFailedNode(t *testing.T) {
 	}
 	c.WaitSettled(false)
 	reply, err := harness.Do(fixture.InTime(t), "DELETE", "http://"+n.Admin+"/v1/keys/api?all=true", nil, nil)
-	if err != nil || reply.Status != http.StatusServiceUnavailable || !strings.Contains(string(reply.Body), "reappear when that node returns") {
+	if err != nil || reply.Status != http.StatusServiceUnavailable || !strings.Contains(string(reply.Body), nodeusage.ErrLost.Error()) {
 		t.Errorf("%d %s, %v, expected that not all keys were reached", reply.Status, reply.Body, err)
 	}
 	for _, n := range failing {

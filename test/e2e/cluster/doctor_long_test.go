@@ -13,6 +13,7 @@ import (
 
 	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/certs"
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/redistest"
 	"github.com/tokenring/tokenring/test/support/repo"
@@ -42,20 +43,20 @@ func TestDoctorFindsFaultsOfOtherNodes(t *testing.T) {
 	}
 	awaitDoctor(t, asked, "")
 
-	for path, finding := range map[string]string{
-		filepath.Join(dir, "limits.yaml"):       "files: The changed limits file is invalid, so the previous limits stay in force (on node-3)",
-		filepath.Join(dir, "tokens.yaml"):       "files: The changed tokens file is refused",
-		filepath.Join(dir, "envoy-config.yaml"): "files: The changed Envoy rules are invalid",
-		filepath.Join(dir, "gossip.keys"):       "files: The changed gossip keys are refused",
-		filepath.Join(dir, "ca.crt"):            "files: The changed files of --peer-cert",
-		filepath.Join(clientDir, "tls.key"):     "files: The changed files of --tls-cert",
+	for _, path := range []string{
+		filepath.Join(dir, "limits.yaml"),
+		filepath.Join(dir, "tokens.yaml"),
+		filepath.Join(dir, "envoy-config.yaml"),
+		filepath.Join(dir, "gossip.keys"),
+		filepath.Join(dir, "ca.crt"),
+		filepath.Join(clientDir, "tls.key"),
 	} {
 		good, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
 		}
 		fixture.WriteFile(t, path, "{typo\n")
-		awaitDoctor(t, asked, finding)
+		golden.Text(t, filepath.Base(path), awaitDoctor(t, asked, `^files: .*\(on node-3\)`))
 		fixture.WriteFile(t, path, string(good))
 		awaitDoctor(t, asked, "")
 	}
@@ -86,12 +87,12 @@ func TestDoctorFindsFaultsOfOtherNodes(t *testing.T) {
 	awaitDoctor(t, asked, "", "--ignore", "handshakes")
 
 	sick.Leave()
-	awaitDoctor(t, asked, "cluster-size: --join names 3 nodes, but the cluster has only 2")
+	awaitDoctor(t, asked, `^cluster-size: .*--join\D+3\D+2\b`)
 	data := sick.Data
 	sick.Data = ""
 	sick.Start(append(peerFlags, "--accept-plain")...)
-	awaitDoctor(t, asked, "data: There is no --data on node-3")
-	awaitDoctor(t, asked, "client-tls: Client ports have TLS on node-1, node-2, but not on node-3")
+	awaitDoctor(t, asked, `^data: .*no --data.* node-3`)
+	golden.Text(t, "no TLS", awaitDoctor(t, asked, `^client-tls: .*node-1, node-2.* node-3`))
 	awaitDoctor(t, asked, "peer-security: --accept-plain is set on node-3")
 	sick.Leave()
 	sick.Data = data

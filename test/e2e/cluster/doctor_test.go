@@ -3,8 +3,8 @@ package cluster
 import (
 	"encoding/json"
 	"os/exec"
+	"regexp"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/tokenring/tokenring/test/internal/fixture"
@@ -39,21 +39,27 @@ func doctor(t *testing.T, n *harness.Node, args ...string) (status int, failed [
 	return cmd.ProcessState.ExitCode(), failed
 }
 
-// awaitDoctor waits until the doctor exits with 2 for a finding that has this text, or with "" until it exits with 0.
-func awaitDoctor(t *testing.T, n *harness.Node, finding string, args ...string) {
+// awaitDoctor waits until the doctor exits with 2 for a finding that matches a regular expression, and returns that
+// finding. With "" it waits until the doctor exits with 0.
+func awaitDoctor(t *testing.T, n *harness.Node, finding string, args ...string) string {
 	t.Helper()
 	var status int
 	var failed []string
+	matches := regexp.MustCompile(finding).MatchString
 	err := wait.Until(harness.Slow, func() bool {
 		status, failed = doctor(t, n, args...)
 		if finding == "" {
 			return status == 0
 		}
-		return status == 2 && slices.ContainsFunc(failed, func(f string) bool { return strings.Contains(f, finding) })
+		return status == 2 && slices.ContainsFunc(failed, matches)
 	})
 	if err != nil {
 		t.Fatalf("the doctor of %s exits with %d and finds %q, want %q", n.ID, status, failed, finding)
 	}
+	if finding == "" {
+		return ""
+	}
+	return failed[slices.IndexFunc(failed, matches)]
 }
 
 // A node without checks does not notice that Redis is down, so the doctor has to call it.

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -54,7 +55,7 @@ func TestAnOperatorClosesAGap(t *testing.T) {
 	}
 	id := open[0].ID
 	wait.For(t, harness.Slow, "the overview, which is cached, to show the gap", func() bool { return overviewShowsGap(t, stays, id) })
-	awaitDoctor(t, stays, "(gap "+id+")", "--ignore", "dead-members")
+	awaitDoctor(t, stays, regexp.QuoteMeta("(gap "+id+")"), "--ignore", "dead-members")
 
 	const reason = "terminated with its disk"
 	expectAccepted := func(when string, n *harness.Node) {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -89,10 +88,7 @@ func TestTheDiskFillsUp(t *testing.T) {
 		t.Errorf("an edit that was not saved gets status %d, %v", r.Status, err)
 	}
 	for _, what := range []string{"write the buckets", "write edits of limits"} {
-		warned := func(line string) bool {
-			return strings.Contains(line, "state was not written to --data") && strings.Contains(line, what) && strings.Contains(line, "file too large")
-		}
-		if !slices.ContainsFunc(strings.Split(n.Log(), "\n"), warned) {
+		if n.CountLogged(`level=ERROR .*--data.* error=.*`+what+`.*file too large`) == 0 {
 			t.Errorf("the log does not warn about: %s", what)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/test/internal/fixture"
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/redistest"
 	"github.com/tokenring/tokenring/test/support/testneed"
@@ -104,7 +105,7 @@ func TestLookupMissesNothingThatDenies(t *testing.T) {
 		a, err := n.Check(fixture.InTime(t), c)
 		return err == nil && a.Allowed
 	}
-	expect := func(parts []string, args ...string) {
+	expect := func(parts []string, args ...string) string {
 		t.Helper()
 		out := n.Command(args...)
 		for _, part := range parts {
@@ -112,8 +113,14 @@ func TestLookupMissesNothingThatDenies(t *testing.T) {
 				t.Errorf("%v prints\n%s\nwant %q", args, out, part)
 			}
 		}
+		return out
 	}
-	lookUp := func(key string, parts ...string) { t.Helper(); expect(parts, "key", "show", "--all-limits", key) }
+	// lookUp returns the verdict, which is the first line.
+	lookUp := func(key string, parts ...string) string {
+		t.Helper()
+		verdict, _, _ := strings.Cut(expect(parts, "key", "show", "--all-limits", key), "\n")
+		return verdict
+	}
 	for range 3 {
 		allowed(harness.Check{Limit: "total", Key: "uneven", Cost: new(int64(350))})
 		allowed(harness.Check{Limit: "plans", Key: "late", Plan: "suspended"})
@@ -122,14 +129,14 @@ func TestLookupMissesNothingThatDenies(t *testing.T) {
 			allowed(harness.Check{Limit: "login", Key: key})
 		}
 	}
-	lookUp("uneven", "Denied in total when a check costs 350, since 300 are left.", "total uneven 350")
+	golden.Text(t, "cost", lookUp("uneven", "Denied", "300", "total uneven 350"))
 	n.Command("key", "grant", "total", "uneven", "350")
 	lookUp("uneven", "Allowed by every limit")
-	lookUp("late", "Denied in plans when its checks name the plan suspended.")
+	golden.Text(t, "plan", lookUp("late", "Denied", "suspended"))
 	lookUp("2001:DB8:0:0:0:0:0:5", "Locked out of login")
 
 	n.Command("key", "ban", "plans", "twice", "--for", "1h")
-	lookUp("twice", "Banned from plans, and blocked by an override.\n", "key unban", "limits rm")
+	golden.Text(t, "ban and override", lookUp("twice", "Banned", "key unban", "limits rm"))
 
 	n.Command("key", "grant", "plans", "long", "5000", "--for", "87599h")
 	allowed(harness.Check{Limit: "plans", Key: "long", Cost: new(int64(6000))})

@@ -159,7 +159,7 @@ func TestEditsOutliveARollingRestart(t *testing.T) {
 		if got := n.Operate("GET", "/v1/limits", ""); got != want {
 			t.Errorf("%s has\n%s\nwant\n%s", n.ID, got, want)
 		}
-		if !strings.Contains(n.Log(), "take precedence over the limits file") {
+		if n.CountLogged(`level=INFO .*tokenring limits apply.* limits=`) == 0 {
 			t.Errorf("%s does not log that edits take precedence over its limits file", n.ID)
 		}
 	}

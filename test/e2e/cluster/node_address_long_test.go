@@ -4,6 +4,7 @@ package cluster
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +13,9 @@ import (
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/wait"
 )
+
+// leftOut is the warning of a node that advertises a wrong address, once the others go on without it.
+const leftOut = "the other nodes do not connect to this node at 10.77.0.99:7947: "
 
 // Each node of a cluster tells the others an address at which they reach it, also where its host is in
 // several networks.
@@ -66,7 +70,7 @@ func TestAloneBehindAWrongAddress(t *testing.T) {
 		})
 	}
 	wait.For(t, harness.Slow, "the node to say what is wrong", func() bool {
-		return strings.Contains(string(readyz(t, bad).Body), "the other nodes do not connect to this node at 10.77.0.99:7947: ")
+		return strings.Contains(string(readyz(t, bad).Body), leftOut)
 	})
 	for i := range 20 {
 		key := fmt.Sprint("key-", i)
@@ -96,7 +100,7 @@ func TestStandstillBesideAWrongAddress(t *testing.T) {
 		n.Continue()
 	}
 	wait.For(t, harness.Slow, "the node to say what is wrong", func() bool {
-		return strings.Contains(string(readyz(t, bad).Body), "the other nodes do not connect to this node at 10.77.0.99:7947: ")
+		return strings.Contains(string(readyz(t, bad).Body), leftOut)
 	})
 	for _, n := range good {
 		// It decides nothing until it knows that the node, which may have taken over, is out.
@@ -131,7 +135,7 @@ func TestAddressOfTheSeed(t *testing.T) {
 		if r.Status == 200 {
 			t.Fatalf("a node with the address of its seed is ready: %s", r.Body)
 		}
-		return strings.Contains(string(r.Body), "node-1 cannot connect to this node at 10.77.0.1:7947: open this port to the other nodes, or set --advertise")
+		return regexp.MustCompile(`node-1 [^;]* 10.77.0.1:7947: [^;]*--advertise`).Match(r.Body)
 	})
 }
 

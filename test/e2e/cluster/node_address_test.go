@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"net"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -112,7 +113,7 @@ func TestStartBesideANodeThatNobodyReaches(t *testing.T) {
 		if r.Status == 200 {
 			t.Fatal("the node that nobody reaches is ready")
 		}
-		return strings.Contains(string(r.Body), "cannot connect to this node at 10.77.0.99:7947: open this port to the other nodes, or set --advertise")
+		return regexp.MustCompile(`node-\d[^;]* 10.77.0.99:7947: [^;]*--advertise`).Match(r.Body)
 	})
 }
 
@@ -138,7 +139,8 @@ func TestAloneIsNoticed(t *testing.T) {
 		t.Errorf("tokenring_alone is %v, want 1", got)
 	}
 	wait.For(t, harness.Slow, "a node that is alone and not ready", func() bool {
-		return strings.Contains(string(readyz(t, strict).Body), "cannot reach other nodes, and --unready-alone is set: ")
+		r := readyz(t, strict)
+		return r.Status == 503 && regexp.MustCompile(`--unready-alone.*`+nobody).Match(r.Body)
 	})
 }
 
@@ -153,10 +155,10 @@ func TestBlockedUDPIsNoticed(t *testing.T) {
 	c.WaitReady()
 	n := c.Nodes()[0]
 	wait.For(t, harness.Slow, "the log to name UDP", func() bool {
-		return strings.Contains(n.Log(), "as if a firewall blocked UDP") && n.Metric("tokenring_members_over_tcp") == 1
+		return n.CountLogged(`level=WARN .*TCP.*UDP.*--advertise`) > 0 && n.Metric("tokenring_members_over_tcp") == 1
 	})
 	c.Heal()
 	wait.For(t, harness.Slow, "the log to say that UDP gets through", func() bool {
-		return strings.Contains(n.Log(), "UDP reaches all members again") && n.Metric("tokenring_members_over_tcp") == 0
+		return n.CountLogged(`level=INFO .*UDP`) > 0 && n.Metric("tokenring_members_over_tcp") == 0
 	})
 }

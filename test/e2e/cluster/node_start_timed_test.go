@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"net"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -31,8 +32,8 @@ func TestStartsThatCannotBe(t *testing.T) {
 		{"busy gossip port", []string{"--gossip", taken}, "--gossip"},
 		{"wrong Redis URL", []string{"--redis-url", "http://127.0.0.1:6379"}, "--redis-url"},
 		{"policy redis without Redis", []string{"--on-failure", "redis"}, "--redis-url"},
-		{"another cluster", []string{"--cluster", "other", "--join", running.Gossip}, `its --cluster is "tokenring", this node's is "other"`},
-		{"an id that is taken", []string{"--id", running.ID, "--join", running.Gossip}, `id "node-1" is taken by a running node at ` + running.Peer},
+		{"another cluster", []string{"--cluster", "other", "--join", running.Gossip}, `--cluster .*"tokenring".*"other"`},
+		{"an id that is taken", []string{"--id", running.ID, "--join", running.Gossip}, `"node-1" .*` + running.Peer + ".*--id"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			n := harness.New(t, harness.Config{Nodes: 1, Flags: append([]string{"--id", "late"}, c.flags...)}).Nodes()[0]
@@ -42,7 +43,7 @@ func TestStartsThatCannotBe(t *testing.T) {
 			}
 			lines := strings.Split(strings.TrimSpace(n.Log()), "\n")
 			last := lines[len(lines)-1]
-			if !strings.HasPrefix(last, "tokenring: ") || !strings.Contains(last, c.want) {
+			if !strings.HasPrefix(last, "tokenring: ") || !regexp.MustCompile(c.want).MatchString(last) {
 				t.Errorf("the last line is %q, want %q in it", last, c.want)
 			}
 			if !running.Ready() || len(running.Active()) != 1 {

@@ -7,7 +7,6 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -63,9 +62,9 @@ func TestNoiseBetweenNodes(t *testing.T) {
 		return by["gossip"] > 1000 && by["oversized"] > 0 && by["malformed"] > 0
 	})
 	by := refused(n)
-	lines := strings.Count(n.Log(), "rejected traffic on the gossip or peer port")
+	lines := n.CountLogged(`level=WARN .* from=.* kind=`)
 	t.Logf("%d packets and %d streams: refused %v, %d lines", packets, streams, by, lines)
-	if lines > len(by)+1 { // memberlist does not report the address, which makes one more line
+	if lines == 0 || lines > len(by)+1 { // memberlist does not report the address, which makes one more line
 		t.Errorf("%d lines were logged, want one for each reason in %v", lines, by)
 	}
 	spend(false)

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 
 	"github.com/tokenring/tokenring/test/internal/fixture"
@@ -71,8 +70,8 @@ func TestMinNodesIsRefusedInRedisMode(t *testing.T) {
 	flags := []string{"--backend", "redis", "--redis-url", "redis://" + harness.FreeAddr(t), "--min-nodes", "2"}
 	n := harness.New(t, harness.Config{Nodes: 1, Flags: flags}).Nodes()[0]
 	n.Start()
-	const want = "--min-nodes: it does not apply to --backend redis"
-	if err := n.Wait(); err == nil || !strings.Contains(n.Log(), want) {
+	const want = "--min-nodes: .*--backend redis"
+	if err := n.Wait(); err == nil || n.CountLogged(want) == 0 {
 		t.Errorf("the node ended with %v and logged %q, want an error and %q", err, n.Log(), want)
 	}
 }

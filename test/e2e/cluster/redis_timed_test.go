@@ -16,8 +16,8 @@ import (
 // says which of the two happens, and what to do.
 func TestRedisWithoutMemory(t *testing.T) {
 	for policy, want := range map[string]string{
-		"volatile-lru": "Set maxmemory-policy to noeviction",
-		"noeviction":   "it has no memory left. Raise its maxmemory",
+		"volatile-lru": `maxmemory-policy .*noeviction`,
+		"noeviction":   `level=ERROR .*maxmemory.* error=.*OOM`,
 	} {
 		t.Run(policy, func(t *testing.T) {
 			server := redistest.Start(t, "--maxmemory", "3mb", "--maxmemory-policy", policy)
@@ -37,7 +37,7 @@ func TestRedisWithoutMemory(t *testing.T) {
 				if _, err := n.Check(fixture.InTime(t), harness.Check{Key: "k"}); err != nil {
 					t.Fatal(err)
 				}
-				return strings.Contains(n.Log(), want)
+				return n.CountLogged(want) > 0
 			})
 		})
 	}

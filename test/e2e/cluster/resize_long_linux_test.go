@@ -59,7 +59,7 @@ func TestNodeFollowsAResizedCgroup(t *testing.T) {
 	resize(64 << 20)
 	wait.For(t, harness.Slow, "the node to shrink", func() bool {
 		return n.Metric("tokenring_max_memory_bytes") == 64<<20 && n.Metric("tokenring_bucket_bytes") <= smallBudget &&
-			n.Metric("go_gc_gomemlimit_bytes") < 64<<20 && strings.Contains(n.Log(), "buckets with usage were evicted")
+			n.Metric("go_gc_gomemlimit_bytes") < 64<<20 && n.CountLogged(`level=WARN .* limit=\S+ buckets=`) > 0
 	})
 	resize("max")
 	wait.For(t, harness.Slow, "the bound to end", func() bool {
@@ -71,7 +71,7 @@ func TestNodeFollowsAResizedCgroup(t *testing.T) {
 	n.Start("--max-memory", "512MiB")
 	cluster.WaitReady()
 	resize(128 << 20)
-	wait.For(t, harness.Slow, "a warning", func() bool { return strings.Contains(n.Log(), "--max-memory is above the limit") })
+	n.WaitLogged(`level=WARN .* max-memory=512MiB cgroup=128MiB`)
 	if bound := n.Metric("tokenring_max_memory_bytes"); bound != 512<<20 {
 		t.Errorf("the bound is %v, expected that of the flag", bound)
 	}

@@ -14,6 +14,9 @@ import (
 	"github.com/tokenring/tokenring/test/support/wait"
 )
 
+// countsAlone matches the warning of a node that has given up waiting for its seeds.
+const countsAlone = `level=WARN .* after=\S+ seeds=`
+
 // unresolvable is a seed during a DNS outage. The hosts of the tests reach no name server.
 var unresolvable = []string{"seeds.invalid:7946"}
 
@@ -50,7 +53,7 @@ func TestRestartDuringADNSOutage(t *testing.T) {
 		c.start(restarted...)
 		used.audit(t, nodes, "the restart")
 		for _, n := range restarted {
-			if log := n.Log(); strings.Contains(log, "counts alone, and clients can exceed") || !strings.Contains(log, "a seed does not resolve") {
+			if n.CountLogged(countsAlone) > 0 || n.CountLogged(`level=WARN .*DNS.* seeds=`) == 0 {
 				t.Errorf("%s has started a cluster of its own, or does not warn of its seed", n.ID)
 			}
 		}
@@ -85,7 +88,7 @@ func TestRememberedAddressesOfAnotherCluster(t *testing.T) {
 	c.start(strangers...)
 	n.Start()
 	fixture.WaitForLog(t, n, "belongs to another cluster")
-	fixture.WaitForLog(t, n, "counts alone, and clients can exceed")
+	n.WaitLogged(countsAlone)
 	for _, stranger := range strangers {
 		if len(stranger.Members()) != len(strangers) {
 			t.Errorf("the other cluster has the members %v", stranger.Members())

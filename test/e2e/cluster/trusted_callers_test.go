@@ -8,8 +8,10 @@ import (
 	"testing"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
 	"github.com/tokenring/tokenring/test/internal/fixture"
@@ -53,7 +55,8 @@ func TestCallersOnThisMachine(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err = tokenringv1.NewRateLimitServiceClient(conn).Check(ctx, &tokenringv1.CheckRequest{Key: new("somebody")})
-		if (err == nil) != c.trusted || !c.trusted && !strings.Contains(err.Error(), "only trusted callers may send a key") {
+		keyRefused := status.Code(err) == codes.PermissionDenied && strings.Contains(err.Error(), "a key")
+		if (err == nil) != c.trusted || keyRefused == c.trusted {
 			t.Errorf("%s: gRPC answers %v to a key, want it trusted: %t", c.name, err, c.trusted)
 		}
 		conn.Close()

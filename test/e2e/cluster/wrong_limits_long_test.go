@@ -41,7 +41,7 @@ func TestProtectionRefusesAWrongFile(t *testing.T) {
 		expectLastGood := func(when string, n *harness.Node) {
 			t.Helper()
 			awaitRefusal(t, n, 1)
-			wait.For(t, harness.Slow, "the field in the log", func() bool { return strings.Contains(n.Log(), "quota: another kind or period") })
+			n.WaitLogged(`level=(WARN|ERROR) .*quota: .*/876000h`)
 			if shown := n.Operate("GET", "/v1/limits", ""); !strings.Contains(shown, "77/876000h") || strings.Contains(shown, "added") {
 				t.Errorf("%s, the limits are %s", when, shown)
 			}

@@ -147,7 +147,7 @@ func TestAnswers(t *testing.T) {
 			t.Errorf("a bucket that all values share: %s", got)
 		}
 		got, err := harness.Do(t.Context(), "DELETE", "http://"+n.Admin+"/v1/keys/envoy:shop.user?key=u14", nil, nil)
-		if err != nil || got.Status != 400 || !strings.Contains(string(got.Body), "expected the domain and the entries") {
+		if err != nil || got.Status != 400 || !strings.Contains(string(got.Body), "'shop user=ann'") {
 			t.Errorf("a key that no descriptor has: %d %s, %v", got.Status, got.Body, err)
 		}
 		for range 7 {

@@ -4,6 +4,7 @@ package events
 
 import (
 	"os/exec"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -22,7 +23,7 @@ func TestShellWorkersWaitAndPause(t *testing.T) {
 		t.Helper()
 		c := exec.CommandContext(t.Context(), harness.Binary(t), strings.Fields("check --addr "+n.HTTP+" "+args)...)
 		out, err := c.CombinedOutput()
-		if c.ProcessState.ExitCode() != code || !strings.Contains(string(out), want) {
+		if c.ProcessState.ExitCode() != code || !regexp.MustCompile(want).Match(out) {
 			t.Errorf("%s: %v, output %q, want exit code %d and %q", args, err, out, code, want)
 		}
 	}
@@ -42,14 +43,14 @@ func TestShellWorkersWaitAndPause(t *testing.T) {
 		{"tokens a --pause 30m", 0, "paused, resumes in "},
 		{"tokens a", 1, "denied, paused"},
 		{"requests,tokens a --costs 1,1 --wait=1m", 1, "denied, paused"},
-		{"requests,tokens b --pause 30m", 0, "(limit tokens"},
+		{"requests,tokens b --pause 30m", 0, `\(limit tokens`},
 		{"requests b --cost 1000", 0, "allowed"},
 		{"trial a --pause 30m", 1, "no pause: "},
 		{"requests a --pause 30m", 2, "cannot be paused"},
 		{"tokens a --pause 0", 2, "at least 1ms"},
 		{"tokens a --pause soon", 2, "expected a duration"},
-		{"tokens a --pause 1s --cost 2", 2, "--pause cannot be combined with --cost"},
-		{"tokens a --pause 1s --wait=1s", 2, "--pause cannot be combined with --wait"},
+		{"tokens a --pause 1s --cost 2", 2, "--pause .*--cost"},
+		{"tokens a --pause 1s --wait=1s", 2, "--pause .*--wait"},
 	} {
 		expectCheck(c.args, c.code, c.want)
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/test/support/harness"
 )
 
@@ -38,7 +39,8 @@ func TestFiltersOfUsageAndEvents(t *testing.T) {
 		}
 	}
 	expectOutput(t, n, "usage --limit 404", 0, "007", "0077", "2001:db8::/64")
-	expectOutput(t, n, "usage 404 nobody", 0, "This key has not used 404 in the current period.")
+	firstLine, _, _ := strings.Cut(expectOutput(t, n, "usage 404 nobody", 0, "404"), "\n")
+	golden.Text(t, "unused key", firstLine)
 
 	expectOutput(t, n, "events --limit 404 007 --since yesterday", 0, "007  denied", "Events are available from")
 	expectOutput(t, n, "events --limit tokens --key 007", 0, "No events were found.")
@@ -46,21 +48,21 @@ func TestFiltersOfUsageAndEvents(t *testing.T) {
 		t.Errorf("expected the denials of two keys:\n%s", out)
 	}
 
-	for line, want := range map[string]string{
-		"usage":                   "wrong number of arguments",
-		"usage --key 7":           "wrong number of arguments",
-		"usage 404 --key=":        "--key is empty",
-		"usage 404 7 --key 7":     "the key is given twice",
-		"usage 404 7 --limit 404": "the limit is given twice",
-		"usage 404 --limit 10":    `"10"`,
-		"events --limit=":         "--limit is empty",
-		"events --type=":          "--type is empty",
-		"events --limit a/b":      "is not a name",
-		"events --since tomorrow": "neither a duration nor a time",
+	for _, line := range []string{
+		"usage",
+		"usage --key 7",
+		"usage 404 --key=",
+		"usage 404 7 --key 7",
+		"usage 404 7 --limit 404",
+		"usage 404 --limit 10",
+		"events --limit=",
+		"events --type=",
+		"events --limit a/b",
+		"events --since tomorrow",
 	} {
-		expectOutput(t, n, line, 1, want)
+		expectError(t, n, line)
 	}
-	expectOutput(t, n, "key ban 404 203.0.115/24", 0, "looks like an IP address but is not one")
+	expectWarning(t, n, "key ban 404 203.0.115/24")
 
 	n.Operate("PUT", "/v1/limits/404", `{"name": 404, "quota": "1/876000h", "plans": null, "notify_at": [80.0], "overrides": null}`)
 	n.Operate("PUT", "/v1/limits/404/overrides?key=7", `{"key": 7, "quota": "9/876000h"}`)

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"maps"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -16,6 +17,7 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/test/internal/fixture"
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/redistest"
 )
@@ -119,11 +121,26 @@ func run(t *testing.T, binary string, n *harness.Node, args ...string) (string, 
 	return string(out), 0
 }
 
-// expectOutput runs a command line, which has no spaces within an argument.
-func expectOutput(t *testing.T, n *harness.Node, line string, code int, parts ...string) {
+// expectOutput runs a command line, which has no spaces within an argument, and returns its output.
+func expectOutput(t *testing.T, n *harness.Node, line string, code int, parts ...string) string {
 	t.Helper()
 	out, got := run(t, harness.Binary(t), n, strings.Fields(line)...)
 	if got != code || slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(out, part) }) {
 		t.Errorf("tokenring %s: exit code %d and\n%s\nexpected %d and %q", line, got, out, code, parts)
 	}
+	return out
+}
+
+// expectError runs a command line that must exit with 1, and compares its output with the recorded one.
+func expectError(t *testing.T, n *harness.Node, line string) {
+	t.Helper()
+	golden.Text(t, line, expectOutput(t, n, line, 1), n.Admin, "ADMIN")
+}
+
+// expectWarning runs a command line that must succeed with warnings, and compares those with the recorded ones.
+func expectWarning(t *testing.T, n *harness.Node, line string, parts ...string) {
+	t.Helper()
+	out := expectOutput(t, n, line, 0, append(parts, "warning: ")...)
+	warnings := regexp.MustCompile(`warning: .*`).FindAllString(out, -1)
+	golden.Text(t, line, strings.Join(warnings, "\n"))
 }

@@ -133,8 +133,8 @@ func TestUsageAboveTheQuotaThatAppliesNow(t *testing.T) {
 			}
 		}
 		expectOutput(t, n, "usage big --above 500", 0, "QUOTA", "cancelled")
-		expectOutput(t, n, "usage envoy:shop.user --above 80", 1, "is a rule for Envoy")
-		expectOutput(t, n, "usage big --above 501", 1, "expected a whole percentage from 0 to 500")
+		expectError(t, n, "usage envoy:shop.user --above 80")
+		expectError(t, n, "usage big --above 501")
 		send(t, nodes, 1, harness.Check{Limit: "hidden", Key: "sk-1", Cost: new(int64(80))})
 		expectOutput(t, n, "usage hidden --above 80 -o csv", 0, bucket.Digest("sk-1")+",80,")
 	})

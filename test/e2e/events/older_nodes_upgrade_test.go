@@ -19,9 +19,10 @@ func TestEventsBesideAnOldNode(t *testing.T) {
 	n.Start()
 	c.WaitSettled(true)
 	send(t, c.Nodes()[:1], 30, harness.Check{Limit: "q", Key: "ann"})
-	expectOutput(t, n, "events", 2, "denied 10 times", old.ID+": its version is too old")
-	expectOutput(t, n, "limits suggest q", 2, old.ID+": its version is too old")
-	expectOutput(t, n, "top q --by checks", 0, "ann", old.ID+" are missing: its version is too old")
+	const tooOld = ": its version is too old"
+	expectOutput(t, n, "events", 2, "denied 10 times", old.ID+tooOld)
+	expectOutput(t, n, "limits suggest q", 2, old.ID+tooOld)
+	expectOutput(t, n, "top q --by checks", 0, "ann", old.ID+" are missing"+tooOld)
 	expectOutput(t, n, "limits set q --notify-at 80", 1, "upgrade "+old.ID)
 	expectOutput(t, old, "key show q ann", 0, "0 of 20 left")
 	for _, line := range []string{"events", "limits suggest q", "top q --by checks", "key ban q ann"} {

@@ -3,9 +3,11 @@
 package events
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
+	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/test/support/harness"
 )
 
@@ -46,11 +48,11 @@ func TestBadParameters(t *testing.T) {
 	n := harness.Start(t, harness.Config{Nodes: 1, Limits: limitsFile}).Nodes()[0]
 	cursor := read(t, n, "").NextCursor
 	for path, want := range map[string]string{
-		"events?type=denial":                      `type: \"denial\" is not a type of event: expected denied, locked, paused or threshold`,
-		"events?since=yesterday":                  `since: \"yesterday\" is neither`,
+		"events?type=denial":                      `type: \"denial\"`,
+		"events?since=yesterday":                  `since: \"yesterday\"`,
 		"events?since=-2h":                        "since: ",
 		"events?since=2":                          "since: ",
-		"events?cursor=" + cursor[1:]:             "cursor: it is damaged",
+		"events?cursor=" + cursor[1:]:             "cursor: ",
 		"events?order=newest&cursor=" + cursor:    "cursor: ",
 		"events?order=new":                        "order: ",
 		"events?page_size=1001":                   "page_size: ",
@@ -61,7 +63,7 @@ func TestBadParameters(t *testing.T) {
 		"events?types=denied":                     `unknown parameter \"types\": expected limit, key, type`,
 		"limits/api/suggest?rate=fast":            "rate: ",
 		"limits/api/suggest?rate=0":               "rate: ",
-		"limits/api/suggest?burst=5":              "burst: it needs a rate",
+		"limits/api/suggest?burst=5":              "burst: ",
 		"limits/api/suggest?rate=5/s&burst=0":     "burst: ",
 		"limits/apo/suggest":                      `limit \"apo\" is not defined`,
 		"limits/api?most=-1":                      "most: ",
@@ -70,19 +72,21 @@ func TestBadParameters(t *testing.T) {
 		if err != nil || reply.Status/100 != 4 || !strings.Contains(string(reply.Body), want) {
 			t.Errorf("%.60s: %d %s, %v, expected %s", path, reply.Status, reply.Body, err, want)
 		}
+		label := strings.NewReplacer(cursor, "CURSOR", cursor[1:], "DAMAGED").Replace(path)
+		golden.Text(t, fmt.Sprintf("%.60s", label), string(reply.Body))
 	}
-	for line, want := range map[string]string{
-		"events a b c":                              "wrong number of arguments",
-		"events --since=":                           "--since is empty",
-		"events --type x --follow":                  "type: ",
-		"top api --by busy":                         "--by",
-		"limits set api --notify-at 80":             "notify_at: only applies to a quota",
-		"limits set yearly --notify-at 0.8":         `"0.8" is not a valid percentage: expected up to 10 whole percentages from 1 to 500`,
-		"limits set yearly --notify-at 0":           `"0" is not a valid percentage`,
-		"limits set yearly --notify-at []":          "is empty",
-		"limits set yearly --key big --notify-at 1": "applies to the whole limit",
+	for _, line := range []string{
+		"events a b c",
+		"events --since=",
+		"events --type x --follow",
+		"top api --by busy",
+		"limits set api --notify-at 80",
+		"limits set yearly --notify-at 0.8",
+		"limits set yearly --notify-at 0",
+		"limits set yearly --notify-at []",
+		"limits set yearly --key big --notify-at 1",
 	} {
-		expectOutput(t, n, line, 1, want)
+		expectError(t, n, line)
 	}
 	expectOutput(t, n, "limits set yearly --notify-at 90%,50 --notify-at 50", 0, "notify_at: [50,90]")
 	expectOutput(t, n, "limits set small --quota 5/day --notify-at 50,90", 0, "notify_at: [50,90]")

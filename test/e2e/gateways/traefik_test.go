@@ -36,7 +36,7 @@ func behindTraefik(t *testing.T, trustedProxies string) (allowed int, warned boo
 			allowed++
 		}
 	}
-	return allowed, strings.Contains(node.Log(), traefik+" keeps naming the loopback address 127.0.0.1")
+	return allowed, node.CountLogged(`level=WARN .*`+traefik+` .* 127.0.0.1 .*Traefik`) > 0
 }
 
 func TestClientsOfTraefikHaveTheirOwnBuckets(t *testing.T) {

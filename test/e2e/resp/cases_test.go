@@ -114,7 +114,7 @@ func TestTLSAndTokens(t *testing.T) {
 	secured := func(shown ...tls.Certificate) *redistest.Wire {
 		return redistest.NewWire(t, tls.Client(dial(t, n), &tls.Config{ServerName: "127.0.0.1", RootCAs: roots, Certificates: shown}))
 	}
-	dial(t, n).Expect("PING -> -ERR this port requires TLS…")
+	dial(t, n).Expect("PING -> -ERR …rediss://…--tls…")
 	secured().Expect("TTL a -> -NOPERM…--trusted-callers…--tokens…", "AUTH "+token+" -> +OK", "TTL a -> -2")
 	secured(own).Expect("TTL a -> -2")
 }
