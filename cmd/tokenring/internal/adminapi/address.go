@@ -14,9 +14,9 @@ import (
 
 // A Port is one of the ports of a node, and the way in which users give its address.
 type Port struct {
-	Name     string // in messages
+	Name     string // what error messages call the port
 	Flag     string
-	Variable string // the environment variable with serve's listen address; applies without the flag
+	Variable string // the environment variable with serve's listen address; used if Flag is not given
 	Default  string
 }
 
@@ -53,8 +53,8 @@ func SetAddress(to *string, v string) error {
 	return daemon.SetListen(to, v)
 }
 
-// Command returns a command line for people to copy. It has the same --admin flag as this command, if that is
-// needed.
+// Command returns "tokenring ARGS" for users to copy. It adds --admin if the command would otherwise call another address than
+// this client does.
 func (c *Client) Command(args string) string {
 	// If the variable is invalid, implied is empty, so the flag is added.
 	if implied, _ := Admin.ImpliedAddr(); c.port == Admin && c.Addr != implied {

@@ -83,7 +83,7 @@ type CheckResult struct {
 	Limit      string `json:"limit"`
 	Burst      int64  `json:"burst"`
 	Remaining  int64  `json:"remaining"`
-	Used       *int64 `json:"used"` // nil if no quota has counted
+	Used       *int64 `json:"used"` // the key's usage of a quota; nil if the response has none
 	RetryAfter int64  `json:"retry_after_ms"`
 	ResetAfter int64  `json:"reset_after_ms"`
 	Degraded   bool   `json:"degraded"`

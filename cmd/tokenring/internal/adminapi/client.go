@@ -38,7 +38,7 @@ type Client struct {
 	ConfirmDiscard func(refusal error) bool
 
 	port Port
-	own  ownScheme    // overrides the variables for TLS and the token; "" for none
+	own  ownScheme    // if set, forces HTTP or unverified HTTPS without a token, whatever the environment says
 	kept *http.Client // see KeepAlive; nil if each request opens a connection
 }
 
@@ -83,14 +83,14 @@ func (c *Client) send(ctx context.Context, r request) (Response, error) {
 	if err != nil {
 		return Response{}, fmt.Errorf("make request: %w", err)
 	}
-	req.Header.Set("Date", time.Now().UTC().Format(http.TimeFormat)) // doctor compares the clocks
+	req.Header.Set("Date", time.Now().UTC().Format(http.TimeFormat)) // lets GET /v1/doctor detect clock skew
 	if r.body != nil {
 		req.Header.Set("Content-Type", "application/json")
 		req.Header.Set("Prefer", "hints")
 		req.Header.Set("User-Agent", "tokenring") // with Go's default, nodes assume an older CLI that drops newer fields
 	}
 	maps.Copy(req.Header, r.condition)
-	if r.knownFields { // without the header, nodes assume the fields of v0.4.0
+	if r.knownFields { // without the header, nodes assume that this CLI knows only the limit fields of v0.4.0
 		req.Header.Set("X-RateLimit-Known-Fields", strings.Join(fieldNames(), ","))
 	}
 	if c.ConfirmDiscard != nil && req.Method != http.MethodGet {

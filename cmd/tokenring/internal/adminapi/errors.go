@@ -77,7 +77,8 @@ func RejectsField(err error, name string) bool {
 	return slices.ContainsFunc(details(err).Fields, func(path string) bool { return path == name || strings.HasPrefix(path, name+".") })
 }
 
-// refusal turns an unexpected response into an error with a remedy. For noRoute, see the field of request.
+// refusal turns an unexpected response into an error with a remedy. noRoute, if not empty, is the message for a node that lacks
+// the route, with %s for its address.
 func (c *Client) refusal(resp Response, noRoute string) error {
 	var body apierror.Body
 	if json.Unmarshal(resp.JSON, &body) != nil || body.Error.Message == "" {

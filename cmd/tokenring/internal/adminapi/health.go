@@ -77,15 +77,15 @@ func ownNode(ctx context.Context, environ []string) string {
 	return candidates[0]
 }
 
-// isNode reports whether a node responds at an address, and not another program that PORT is meant for.
+// isNode reports whether a Tokenring node responds at addr. An address from the variable PORT may belong to another program.
 func isNode(ctx context.Context, addr string) bool {
 	resp, err := ownReadyz(ctx, addr)
 	var body struct{ Status string }
 	return err == nil && json.Unmarshal(resp.JSON, &body) == nil && (body.Status == "ready" || body.Status == "not ready")
 }
 
-// An ownScheme is a way to call a node on loopback. Its certificate need not name that address, so it is not verified, and no
-// token is sent.
+// An ownScheme is the URL scheme for a health check of the local node. The node's certificate need not name the loopback address,
+// so the client does not verify it, and therefore sends no access token.
 type ownScheme string
 
 const (
@@ -102,7 +102,8 @@ func ownReadyz(ctx context.Context, addr string) (resp Response, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	c.own = ownPlain
-	resp, err = c.send(ctx, request{path: "/readyz?probe"}) // with ?probe, a TLS port does not count the plain text as a failure
+	// With ?probe, a TLS port does not count this plain HTTP request as a failed handshake.
+	resp, err = c.send(ctx, request{path: "/readyz?probe"})
 	if err == nil && resp.status != http.StatusBadRequest { // a proxy that requires TLS responds with 400
 		return resp, nil
 	}

@@ -71,8 +71,8 @@ type KeyVerdict struct {
 
 // Restored is what a reset or an unlock has done.
 type Restored struct {
-	Keys     *int  `json:"count"`    // nil from an older node
-	Unlocked int   `json:"unlocked"` // lockouts and pauses
+	Keys     *int  `json:"count"`    // how many keys had usage, a lockout or a pause; nil from an older node
+	Unlocked int   `json:"unlocked"` // how many lockouts and pauses were ended
 	Unpaused int   `json:"unpaused"`
 	Erased   int64 `json:"erased"`
 	Billed   bool  `json:"billed"`
@@ -98,7 +98,7 @@ const (
 // Restore resets or unlocks a key, and returns its state afterwards.
 func (c *Client) Restore(ctx context.Context, op RestoreOp, limit, key string, who Customer) (KeyState, Response, error) {
 	advice := ""
-	if op == Unlock { // a second unlock would find no pause, and so clear nothing
+	if op == Unlock { // a retry may not help: an unlock clears reserved tokens only if it finds the key still paused
 		advice = ". If a pause has ended but its reservations remain, use key reset"
 	}
 	return c.callKey(ctx, keyRequest(http.MethodDelete, limit, string(op), key, who), advice)
@@ -113,8 +113,8 @@ func (c *Client) callKey(ctx context.Context, r request, advice string) (KeyStat
 	return state, resp, err
 }
 
-// Unreachable returns the error for a bucket that the node could not reach. A node without partitions keeps its buckets in
-// Redis. changes is true for a reset or an unlock, which may still take effect.
+// Unreachable returns the error for a bucket that the node could not reach. It queries the ring for the cause: a node without
+// partitions uses Redis. changes is true for a reset or an unlock, and adds that it may still take effect.
 func (c *Client) Unreachable(ctx context.Context, changes bool) error {
 	ring, _, err := c.Ring(ctx)
 	if err == nil && len(ring.Partitions) == 0 {

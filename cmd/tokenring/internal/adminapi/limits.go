@@ -64,8 +64,8 @@ func (c *Client) Definition(ctx context.Context, name string) (*admin.Limit, err
 	return &l, err
 }
 
-// Override returns the override for a key in any spelling, or nil, and the condition that it is unchanged. of and read
-// are the results of Limit.
+// Override returns the override for any spelling of a key, or nil. It also returns a precondition that makes a later edit fail if
+// the override has changed meanwhile. The arguments of and read are the results of Client.Limit.
 func (c *Client) Override(ctx context.Context, of *admin.Limit, read Response, key string) (*admin.Override, Condition, error) {
 	if read.Unchanged() == nil {
 		return overrideOfOlderNode(of, key), nil, nil
@@ -78,7 +78,7 @@ func (c *Client) Override(ctx context.Context, of *admin.Limit, read Response, k
 	return &old, resp.Unchanged(), err
 }
 
-// KeyToSend returns the key of an override as requests must have it, which for a secret limit is its digest.
+// KeyToSend returns the key by which requests name an override: its hash if the limit's keys are secret, or else the key itself.
 func KeyToSend(l *admin.Limit, key string) string {
 	if l.Secret {
 		return digestIn(l, key)

@@ -60,12 +60,12 @@ func inferFields(e *apierror.Error) {
 	}
 }
 
-// unexpectedQueryMessage matches what the routes for limits, overrides, files and keys say if they lack discard_usage.
+// unexpectedQueryMessage matches the errors of routes that do not know the query parameter discard_usage.
 var unexpectedQueryMessage = regexp.MustCompile(
 	`^(a limit has no parameters|key: expected one in the query|all: expected|(unknown parameter )?"discard_usage")`)
 
-// rejectsDiscardUsage reports whether a route does not know discard_usage, and so does not need it either. That holds for
-// all routes of a release without --protect-usage, and for those of overrides.
+// rejectsDiscardUsage reports whether err says that a route does not know the query parameter discard_usage. Such a route needs no
+// consent to erase usage. That holds for the routes of overrides, and for all routes of releases before --protect-usage.
 func rejectsDiscardUsage(err error) bool {
 	return HasCode(err, "invalid_argument") && unexpectedQueryMessage.MatchString(err.Error())
 }
@@ -82,9 +82,9 @@ func (c *Client) explainOldNode(err error) error {
 	return err
 }
 
-// AddVersionsOfOlderNode takes the versions from the overview, where releases up to v0.4.0 have them.
+// AddVersionsOfOlderNode fills in each member's version from GET /v1/overview. Up to v0.4.0, the member list lacks it.
 func (c *Client) AddVersionsOfOlderNode(ctx context.Context, all []admin.Member) {
-	// If the request fails, as with v0.1.0, the list only lacks a column.
+	// If the request fails, as with v0.1.0, the versions just stay empty.
 	overview, _, _ := call(ctx, c, request{path: "/v1/overview"}, func(*struct{ Nodes []admin.Member }) bool { return true })
 	for _, n := range overview.Nodes {
 		if at := slices.IndexFunc(all, func(m admin.Member) bool { return m.ID == n.ID }); at >= 0 {
@@ -103,7 +103,8 @@ func (s *Suggestion) fromOlderNode(addr string) {
 		"Upgrade it, or name another node with --admin."}
 }
 
-// overrideOfOlderNode searches a limit for the override of a key, since a node without ETags finds only one spelling.
+// overrideOfOlderNode searches a limit's overrides for any spelling of a key, such as the key itself or its hash. A node that is
+// too old to send ETags would find only one spelling.
 func overrideOfOlderNode(of *admin.Limit, key string) (found *admin.Override) {
 	digest := digestIn(of, key)
 	for i, o := range of.Overrides {

@@ -38,7 +38,8 @@ func (c *Client) Gaps(ctx context.Context) (admin.GapList, Response, error) {
 	return call(ctx, c, request{path: "/v1/gaps", noRoute: tooOldForGaps}, func(v *admin.GapList) bool { return v.Gaps != nil })
 }
 
-// AcceptGap accepts that the usage in a gap is lost.
+// AcceptGap records that the operator accepts the possible loss of usage in a time span, so that it no longer makes usage reports
+// incomplete.
 func (c *Client) AcceptGap(ctx context.Context, id, reason string) (admin.UsageInterval, Response, error) {
 	r := request{method: http.MethodPut, path: "/v1/gaps/" + url.PathEscape(id) + "/accepted"}
 	r.body, r.err = json.Marshal(map[string]string{"reason": reason})
@@ -131,7 +132,7 @@ func (c *Client) Events(ctx context.Context, query url.Values) (*EventPage, erro
 // A Suggestion is the response to GET /v1/limits/{name}/suggest.
 type Suggestion struct {
 	Limit    string
-	Kind     string // "" from v0.4.0
+	Kind     string // the kind of the limit, such as "rate"; a node of v0.4.0 does not send it
 	Enough   bool
 	Complete bool
 	Missing  []admin.Missing
