@@ -18,8 +18,7 @@ type certificates struct {
 	sum   [sha256.Size]byte // of their contents
 }
 
-// readCertificates reads the files that some settings name, and passes them to read, a function of package
-// secure.
+// readCertificates reads the file of each setting in names, and parses their contents with read.
 func readCertificates(all values, read func(...[]byte) (*secure.Certificates, error), names ...string) (*certificates, error) {
 	c := &certificates{}
 	var data [][]byte

@@ -20,8 +20,8 @@ var referenceMarkers = []string{
 	"REDIS_SOCKET_TYPE", "MEMCACHE_HOST_PORT", "MEMCACHE_SRV",
 }
 
-// referenceMarker returns the name of a variable that shows a setup for envoyproxy/ratelimit, or "". It also
-// returns "" if variables turn on Envoy's service in serve: that setup is already one for Tokenring.
+// referenceMarker returns the name of an environment variable that shows a setup for envoyproxy/ratelimit, or "". It also returns
+// "" if Tokenring's own setting envoy-config is given, since the container was then set up for Tokenring.
 func referenceMarker(environ []string) string {
 	at := slices.IndexFunc(environ, func(e string) bool {
 		name, value, _ := strings.Cut(e, "=")
@@ -30,7 +30,7 @@ func referenceMarker(environ []string) string {
 	if at < 0 {
 		return ""
 	}
-	if own, _ := ownVariables(environ); own["envoy-config"].value != "" { // serve or ratelimit reports the error later
+	if own, _ := ownVariables(environ); own["envoy-config"].value != "" { // an error is reported later, when the settings are loaded
 		return ""
 	}
 	name, _, _ := strings.Cut(environ[at], "=")

@@ -145,8 +145,8 @@ type rulesReader struct {
 	log      *slog.Logger
 }
 
-// useRules gives the service its first rules. It returns the watcher of their files, which is not started yet. With
-// an xDS server there are no files, and the client passes the rules on.
+// useRules gives Envoy's rate limit service its first rules. It returns the watcher of their files, which is not started yet. With
+// an xDS server there is no watcher: the xDS client delivers the rules.
 func (s *Settings) useRules(service *envoy.Service, data *datadir.Dir, metrics prometheus.Registerer, log *slog.Logger) []*watcher {
 	if s.Envoy == nil {
 		return nil
@@ -167,7 +167,7 @@ func (s *Settings) useRules(service *envoy.Service, data *datadir.Dir, metrics p
 		r.useFiles(s.rules, s.ruleFiles)
 		return []*watcher{w}
 	}
-	if s.rules != nil { // the last good ones
+	if s.rules != nil { // the files are invalid, but the last valid rules were restored from the data directory
 		r.apply(s.rules)
 	}
 	w.Reload() // reports the invalid files like a failed reload, or applies them if they were just fixed

@@ -17,12 +17,12 @@ import (
 // valid limits and Envoy rules too. Keys, certificates and tokens have no such fallback, since the refused change may have
 // been meant to revoke one.
 
-// rulesLog is the log in the data directory with the last valid files for Envoy. Each record has a path, a zero byte and the contents.
-// The last record is the checksum of all contents instead, since a log drops a damaged record.
+// rulesLog names the log in the data directory with the last valid Envoy rule files. Each record has a path, a zero byte and the
+// contents. A final record has the checksum of all contents, which reveals if the log has dropped a damaged record.
 const rulesLog = "envoy"
 
-// fallBack replaces the files that were refused with the last good ones. Without those, it returns the error of the file.
-// It runs before the ports are opened, so that no client waits for it.
+// fallBack uses the last valid limits or Envoy rules from the data directory if their files are invalid. If none were saved, it
+// returns the file's error. It runs before the ports are opened, so that no client waits for it.
 func (s *Settings) fallBack(ctx context.Context, log *slog.Logger) (err error) {
 	if s.limitsRefusal == nil && s.rulesRefusal == nil {
 		return nil

@@ -34,7 +34,7 @@ func (s *Settings) logger(stderr io.Writer) *slog.Logger {
 	return newLogger(stderr, s.LogLevel, s.LogJSON).With("id", s.ID)
 }
 
-// auditLogger ignores the levels warn and error: an operator who reduces noise does not mean to lose the audit trail.
+// auditLogger logs info messages even with --log-level warn or error, so that reducing noise does not lose the audit trail.
 func (s *Settings) auditLogger(stderr io.Writer) *slog.Logger {
 	return newLogger(stderr, min(s.LogLevel, slog.LevelInfo), s.LogJSON).With("id", s.ID)
 }
@@ -68,8 +68,8 @@ func jsonLogger(format string, stderr io.Writer) *slog.Logger {
 	return newLogger(stderr, slog.LevelInfo, true)
 }
 
-// logFormat returns the value of the setting, or "". Only flags and variables count if a source cannot be read, or can be read
-// only once.
+// logFormat returns the setting log-format, or "". It ignores the settings file if the settings cannot be read, or if the file can
+// be read only once, like a pipe.
 func logFormat(flags *pflag.FlagSet, environ []string) string {
 	if canReread(flagOrVariable(flags, environ, ConfigName)) {
 		if all, err := collect(flags, environ); err == nil {
@@ -116,8 +116,8 @@ func captureLibraries(log *slog.Logger) {
 	captureGRPC()
 }
 
-// captureGRPC replaces gRPC's logger only once, since gRPC reads it without a lock. The writer for info also gets all
-// higher severities.
+// captureGRPC replaces gRPC's logger only once, since gRPC reads it without a lock. gRPC also sends warnings and errors to the
+// first (info) writer, so the other two discard their copies.
 var captureGRPC = sync.OnceFunc(func() { grpclog.SetLoggerV2(grpclog.NewLoggerV2(grpcWriter{}, io.Discard, io.Discard)) })
 
 // A grpcWriter passes the lines of gRPC's logger to the default logger. Its warnings are about single connections,

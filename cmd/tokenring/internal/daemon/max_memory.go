@@ -20,7 +20,7 @@ import (
 // could then be a thousands separator.
 var sizeForm = regexp.MustCompile(`^(?i)([0-9]+(?:\.[0-9]{1,2})?) ?(?:([kmgt])(i?))?b?$`)
 
-// parseSize returns the bytes of a size such as 512MiB, 0 for "", or the constant unreadable.
+// parseSize converts a size such as 512MiB to bytes. It returns 0 for "", and unreadable (-1) for an invalid size.
 func parseSize(v string) int64 {
 	if v == "" {
 		return 0
@@ -55,9 +55,9 @@ const cgroupEvery = 2 * time.Second
 // A memoryBound derives the node's memory limit and the settings of the Go runtime from --max-memory and the cgroup. One
 // goroutine uses it at a time.
 type memoryBound struct {
-	bytes    int64 // 0 for none
+	bytes    int64 // the node's memory limit; 0 for none
 	given    bool  // bytes is from --max-memory, so the cgroup does not change it
-	cgroup   int64 // 0 for none
+	cgroup   int64 // the cgroup's memory limit in bytes; 0 for none
 	ceiling  int64 // GOMEMLIMIT at startup; Go's memory limit is never raised above it
 	ballast  ballast
 	standing *standingWarnings
@@ -123,7 +123,7 @@ func (b *memoryBound) follow(resize func(bytes int64)) {
 	b.setCgroup(cgroup)
 	if b.bytes != before {
 		b.log.Info("following a changed memory limit of the container or cgroup", "max-memory", sizeText(b.bytes), "before", sizeText(before))
-		resize(b.bytes) // first, or the collector would run all the time for buckets that it cannot free
+		resize(b.bytes) // before Go's limit falls, or the garbage collector would run nonstop over buckets that are still live
 		b.tuneRuntime()
 		debug.FreeOSMemory()
 	}

@@ -25,7 +25,8 @@ func newBallast(maxMemory int64) ballast {
 	return b
 }
 
-// A ballast is in pieces, because the runtime writes zeros to all of an allocation that overlaps memory which was used before.
+// A ballast is unused heap memory that makes garbage collections rarer. It is allocated in pieces: if an allocation overlaps
+// memory that was used before, the runtime zeroes all of it, which makes it resident.
 type ballast [][]byte
 
 const ballastPiece = 1 << 20 // bytes

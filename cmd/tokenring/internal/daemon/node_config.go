@@ -37,7 +37,7 @@ func prefixesText(all []netip.Prefix) string {
 	return strings.Join(texts, ",")
 }
 
-// unreadable replaces a number or a duration that cannot be parsed. The validator refuses it and names the range.
+// unreadable is stored for a number or a duration that cannot be parsed. Validation then rejects it, and names the valid range.
 const unreadable = -1
 
 func parseDuration(to *time.Duration, v string) error {
@@ -91,7 +91,8 @@ func (all values) locate(err error) error {
 	set, message := settings[at], wrong.Message()
 	if misfit := misfits[set.kind]; misfit != "" && wrong.Want != "" {
 		message = fmt.Sprintf("%q is not %s: expected %s", all[set.name].value, misfit, wrong.Want)
-	} else if wrong.Unwrap() == nil && !strings.HasPrefix(message, `"`) { // paths and quoted values stay as they are
+	} else if wrong.Unwrap() == nil && !strings.HasPrefix(message, `"`) {
+		// Replace Config field names with flag names, except in messages with a path or a quoted value, which that could garble.
 		message = asFlags.Replace(message)
 	}
 	return fmt.Errorf("%s: %s", cmp.Or(all[set.name].origin, "--"+set.name), message)

@@ -23,7 +23,7 @@ func OwnAddresses(environ []string, usual string) []string {
 	case referenceMarker(environ) != "":
 		return slices.Compact([]string{Dialable(r.http.host, r.http.port), usual})
 	}
-	// HOST may be meant for another program, and name a machine that must not get the token.
+	// Use PORT but ignore HOST: it may be meant for another program, and name a machine that must not get the access token.
 	return slices.Compact([]string{usual, Dialable("", r.http.port)})
 }
 

@@ -12,8 +12,8 @@ import (
 // globalIPv6 has the public IPv6 addresses. The forms that stand for IPv4 addresses, mapped and NAT64, are outside it.
 var globalIPv6 = netip.MustParsePrefix("2000::/3")
 
-// podNetworks returns the /64 of each global IPv6 address among those of the interfaces. Their own prefix length says
-// nothing: a pod mostly has a /128. IPv4 is left out, since adjacent public addresses may belong to anyone.
+// podNetworks returns the /64 network of each global IPv6 address in addrs. It ignores the interface's prefix length, which in a
+// pod is usually /128. IPv4 is left out, since adjacent public addresses may belong to anyone.
 func podNetworks(addrs []net.Addr) (networks []netip.Prefix) {
 	for _, a := range addrs {
 		p, err := netip.ParsePrefix(a.String())

@@ -71,7 +71,8 @@ func (r *reference) load(environ []string, hostname func() (string, error)) (Set
 	s.MetricsPath = r.metricsPath
 	service := r.envoy
 	s.Envoy = &service
-	// Health checks and Prometheus use plain text. TOKENRING_TLS_CERT encrypts their ports too, as with serve.
+	// A certificate from GRPC_SERVER_TLS_CERT leaves the ports for health checks and Prometheus on plain HTTP. One from
+	// TOKENRING_TLS_CERT encrypts those too, as with serve.
 	s.PlainHTTP = all["tls-cert"].origin == "GRPC_SERVER_TLS_CERT"
 	if s.PlainHTTP && r.clientCA != "" {
 		service.Certified = certified(r.clientName)
@@ -79,8 +80,8 @@ func (r *reference) load(environ []string, hostname func() (string, error)) (Set
 	return s.atStart(all, hostname)
 }
 
-// collect returns the settings from TOKENRING_ variables as own. all adds those from the variables of
-// envoyproxy/ratelimit.
+// collect reads the settings from the environment. own has only those from TOKENRING_ variables. all also has those from the
+// variables of envoyproxy/ratelimit, which have lower precedence.
 func (r *reference) collect(environ []string) (own, all values, err error) {
 	own, err = ownVariables(environ)
 	if err != nil {

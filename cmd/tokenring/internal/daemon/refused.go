@@ -9,8 +9,8 @@ import (
 // certificateFlags has the flag of the certificate that a node presents to "nodes" or to "clients".
 var certificateFlags = map[string]string{"nodes": "peer-cert", "clients": "tls-cert"}
 
-// reportRefusal registers the gauge from which the admin page, health and doctor know that the files of a flag are refused.
-// Counters cannot tell that, since they lose the order of a good and a bad change.
+// reportRefusal registers a gauge that is 1 while the file that a flag names cannot be loaded. The admin page and the commands
+// health and doctor rely on it, since counters of good and bad reloads do not show which came last.
 func reportRefusal(r prometheus.Registerer, flag string, isRefused func() bool) {
 	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name:        "tokenring_file_refused",
@@ -24,7 +24,7 @@ func reportRefusal(r prometheus.Registerer, flag string, isRefused func() bool) 
 	}))
 }
 
-// reportAs calls reportRefusal for a watcher of secrets or settings, and returns the watcher.
+// reportAs exports whether the watched files are invalid, as a gauge labelled with flag. It returns w.
 func (w *watcher) reportAs(flag string, r prometheus.Registerer) *watcher {
 	reportRefusal(r, flag, w.refused.Load)
 	return w

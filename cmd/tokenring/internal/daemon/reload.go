@@ -57,7 +57,7 @@ func (s *Settings) watchSettings(log *slog.Logger) *watcher {
 		}
 		w.refused.Store(false)
 	}
-	w.onLook = func() { // the fault may be in a file that the settings name
+	w.onLook = func() { // recheck invalid settings at each poll: the fix may be in another file that they name
 		if w.refused.Load() && s.reviewSettings(log) == nil {
 			w.refused.Store(false)
 		}

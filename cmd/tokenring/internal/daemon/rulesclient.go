@@ -73,7 +73,7 @@ func (c *rulesClient) wait(ctx context.Context) bool {
 	}
 }
 
-// apply is called with the complete rules. The xDS client logs the error.
+// apply replaces all rules with those from the xDS server. Its caller, the xDS client, logs a returned error.
 func (c *rulesClient) apply(domains []*rules.Domain) error {
 	set, err := rules.New(domains, c.merge)
 	c.mu.Lock()

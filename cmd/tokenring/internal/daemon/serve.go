@@ -43,7 +43,7 @@ func Serve(ctx context.Context, flags *pflag.FlagSet, p Process) error {
 	return LogExit(JSONLogger(flags, p.Environ, p.Stderr), loadAndServe(ctx, flags, marker, p))
 }
 
-// loadAndServe runs a node with the settings of serve. marker is the result of referenceMarker.
+// loadAndServe runs a node with the settings of serve. marker names a variable of envoyproxy/ratelimit that is set, or is "".
 func loadAndServe(ctx context.Context, flags *pflag.FlagSet, marker string, p Process) error {
 	s, err := loadAtStart(flags, p)
 	if err != nil && marker != "" {
@@ -68,13 +68,14 @@ func loadAndServe(ctx context.Context, flags *pflag.FlagSet, marker string, p Pr
 func serve(ctx context.Context, s Settings, p Process, log *slog.Logger) error {
 	s.Version, s.Audit = p.Version, s.auditLogger(p.Stderr)
 	bound := s.limitMemory(log)
-	defer runtime.KeepAlive(bound) // for its ballast
+	defer runtime.KeepAlive(bound) // keeps the heap ballast in bound from being collected
 	tracing, err := telemetry.Start(ctx, telemetry.Config{ID: s.ID, Version: s.Version, Logger: log})
 	if err != nil {
-		// Platforms set OTEL_ variables for all their services, and releases without tracing ran with any value.
+		// Not fatal: platforms set OTEL_ variables for all their services, and a value that releases without tracing ignored must
+		// not stop an upgraded node.
 		log.Error("tracing is off; checks are not affected", "error", err)
 	}
-	defer func() { // after the node has closed, so that the last calls have their spans
+	defer func() { // runs after the node has closed, so that the spans of its last requests are exported
 		if err := tracing.Close(context.Background()); err != nil {
 			log.Warn("some spans were lost", "error", err)
 		}
@@ -99,11 +100,11 @@ func serve(ctx context.Context, s Settings, p Process, log *slog.Logger) error {
 	manager := serviceManager(os.Getenv(managerVariable))
 	err = n.Start(ctx)
 	if err != nil && ctx.Err() != nil {
-		err = nil // stopped while it waited for an address
+		err = nil // a shutdown was requested during the start, which is no failure
 	} else if err != nil {
 		err = fmt.Errorf("--gossip: %w", err)
 	} else {
-		s.warn(log) // before a reload can replace its warnings
+		s.warn(log) // before the watchers start, or these warnings could overwrite the newer ones of a reload
 		for _, w := range watchers {
 			w.Start()
 		}

@@ -30,7 +30,7 @@ func (s *Settings) unreadableByService(config string) []*limits.FileError {
 }
 
 func (s *Settings) unreadableBy(u *user.User, config string) (warnings []*limits.FileError) {
-	groups, _ := u.GroupIds() // without them, the user's own group counts
+	groups, _ := u.GroupIds() // after an error, only the primary group is checked
 	groups = append(groups, u.Gid)
 	for _, path := range []string{
 		config, s.LimitsFile, s.EnvoyConfig, s.TokensFile, s.GossipKeys, s.PeerCert, s.PeerKey, s.PeerCA, s.TLSCert, s.TLSKey, s.TLSClientCA,

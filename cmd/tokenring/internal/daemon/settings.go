@@ -52,14 +52,14 @@ type Settings struct {
 	AwaitRules   bool              // without valid files for Envoy, the node starts nevertheless and waits for them
 	client       *rulesClient      // gets the rules for Envoy from an xDS server; nil if they are in files
 	GRPCSocket   string            // path of a Unix socket that takes the place of GRPC; "" for none
-	portNames    map[string]string // how errors name ports, by flag; nil for the flags themselves
+	portNames    map[string]string // by flag, what error messages call its port; if nil, they name the flag
 
 	memoryGiven  bool              // MaxMemory was set, so the limit of the cgroup does not count
-	standing     *standingWarnings // nil unless the node runs
+	standing     *standingWarnings // the current warnings about flags and files; nil unless the node runs
 	withoutValue []string          // flags and variables that were given, but empty
 	unusedData   given             // the configured data directory, if chooseData has kept DefaultData instead
 
-	// Only a node that starts has the following fields.
+	// The following fields are set only when a node starts, and not when settings are just validated.
 	given                       values
 	collect                     func() (values, error) // reads the flags, variables and settings file again
 	hostname                    func() (string, error)
@@ -78,7 +78,7 @@ type Settings struct {
 // text.
 type setting struct {
 	name  string
-	field string // of embedded.Config, if its validator checks the value
+	field string // the matching field of embedded.Config, if that type validates the value
 	kind  string // what the value is, for the help
 	value string // default
 	usage string

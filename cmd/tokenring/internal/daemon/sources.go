@@ -161,8 +161,8 @@ func fromEnvironment(environ []string) (values, error) {
 	return bare, nil
 }
 
-// withoutValue returns the flags and variables that were given without a value. In most cases a variable of
-// the shell was not set. A flag whose default is not empty is left out: without a value it means none.
+// withoutValue returns the flags and variables that were given but empty, usually because a shell variable was not set. It skips
+// flags with a non-empty default, for which an empty value is the way to say "none".
 func withoutValue(flags *pflag.FlagSet, environ []string) (names []string) {
 	flags.Visit(func(f *pflag.Flag) {
 		if f.Value.String() == "" && f.DefValue == "" {
@@ -189,7 +189,7 @@ func Variable(flag string) string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// Kubernetes describes each service to the containers of its namespace in such variables.
+// These match the environment variables that Kubernetes injects into a container for each Service in its namespace.
 var (
 	serviceVariable = regexp.MustCompile(`^[A-Z0-9_]+_(SERVICE_HOST|SERVICE_PORT(_[A-Z0-9_]+)?|PORT_[0-9]+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)$`)
 	servicePort     = regexp.MustCompile(`^[A-Z0-9_]+_PORT=(tcp|udp|sctp)://`)
@@ -256,7 +256,8 @@ func fromMapping(path string, root *yaml.Node) (values, error) {
 	return all, nil
 }
 
-// flagOfFile returns the flag that takes files with this top-level field, or "" if a settings file can have it.
+// flagOfFile recognizes a tokens, limits or Envoy file that was given as the settings file, by one top-level field. It returns the
+// flag that takes such a file, or "" if the field suggests none of them.
 func flagOfFile(field string, value *yaml.Node) string {
 	switch {
 	case field == "anonymous":
@@ -288,7 +289,7 @@ func fromNode(n *yaml.Node, list bool) (string, error) {
 		n = n.Alias
 	}
 	switch {
-	case list && n.ShortTag() == "!!null": // its last entry may be commented out
+	case list && n.ShortTag() == "!!null": // a list whose entries are all commented out is null in YAML
 		return "", nil
 	case n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null":
 		return "", errors.New("has no value: leave the field out for the default")

@@ -16,8 +16,8 @@ type warner interface {
 	Error(text string, pairs ...any)
 }
 
-// standingWarnings gives the log and tokenring doctor the same warnings about flags and files. It is safe for concurrent use.
-// A nil one only logs.
+// standingWarnings logs warnings about flags and files, and keeps them so that "tokenring doctor" can list the current ones. It is
+// safe for concurrent use. A nil *standingWarnings only logs.
 type standingWarnings struct {
 	rules sync.Map // a func(warner) for each subject
 }

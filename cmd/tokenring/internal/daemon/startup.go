@@ -73,8 +73,8 @@ func whyNotRead(err error) error {
 	return err
 }
 
-// An override is a flag or a variable that replaces a different value in the settings file. It has the origins of both, since
-// values may be secret.
+// An override records that a flag or a variable replaces a different value in the settings file. It has the setting's name and
+// where both values were given, but not the values, which may be secret.
 type override struct{ name, field, by string }
 
 // canReread reports whether path names a file that can be read twice. The second time, a pipe would block or be empty.

@@ -204,7 +204,7 @@ func setPath(to *string, v string) error {
 
 func setRatio(to *float64, v string) error {
 	ratio, err := strconv.ParseFloat(v, 64)
-	if err != nil || !(ratio >= 0 && ratio <= 1) { // NaN is neither
+	if err != nil || !(ratio >= 0 && ratio <= 1) { // the negated form also rejects NaN
 		return fmt.Errorf("%q is not a ratio: expected 0 to 1, such as 0.8", v)
 	}
 	*to = ratio

@@ -31,7 +31,7 @@ func (s *Settings) warnOfSettings(log warner) {
 
 func warnOfOverrides(all []override, log warner) {
 	for _, o := range all {
-		if o.name == "default-data" { // a settings file may set it for hosts without the systemd unit
+		if o.name == "default-data" { // no mistake: the systemd unit sets it, and the file's value is for hosts without that unit
 			continue
 		}
 		log.Warn("a field of the settings file is ignored, since a flag or a variable has another value: remove one of the two",

@@ -30,7 +30,7 @@ type watcher struct {
 	paths    []string
 	list     func() ([]string, error) // finds the paths before each poll; nil if they stay the same
 	onChange func(data [][]byte)      // gets the new contents of all files
-	onError  func(error)              // gets the reason if the files cannot be read, once until it changes
+	onError  func(error)              // is called if the files cannot be read, but not again for the same error
 	onLook   func()                   // is called after each poll; may be nil
 
 	mu     sync.Mutex        // held during a poll; guards paths and what follows
@@ -38,7 +38,7 @@ type watcher struct {
 	sum    [sha256.Size]byte // of the contents that were read last
 	seen   []os.FileInfo     // state of the files at the last poll
 	failed string            // the last error, or "" if the files could be read since
-	doubt  string            // an error that only the last poll has met, or ""
+	doubt  string            // an error that is reported only if the next poll meets it too, or ""
 
 	refused atomic.Bool // the latest contents are invalid; only for secrets and the settings file
 
@@ -106,7 +106,7 @@ func (w *watcher) look() {
 	}
 	before := w.seen
 	w.seen, w.doubt = infos, ""
-	// A directory may have no files, so an empty list differs from none.
+	// The nil checks tell "not read or polled yet" from an empty directory, which slices.EqualFunc would treat as equal.
 	if w.read != nil && slices.EqualFunc(infos, w.read, unchanged) || before == nil || !slices.EqualFunc(infos, before, unchanged) {
 		return
 	}
@@ -180,8 +180,8 @@ func unchanged(a, b os.FileInfo) bool {
 	return os.SameFile(a, b) && a.ModTime().Equal(b.ModTime()) && a.Size() == b.Size()
 }
 
-// unreadable reports why the files cannot be read, unless it has just done so. In a directory, two polls must meet the
-// error: between them a file may be deleted, or Kubernetes may replace the links of a ConfigMap.
+// unreadable passes err to onError, unless it repeats the last error. For a directory, two polls in a row must meet the error: a
+// single poll can race with the deletion of a file, or with Kubernetes replacing the links of a ConfigMap.
 func (w *watcher) unreadable(err error) {
 	w.seen, w.read = nil, nil
 	if w.list != nil && err.Error() != w.doubt {
@@ -327,8 +327,8 @@ func logFaults(log *slog.Logger, message string, err error) {
 	}
 }
 
-// isCutShort reports whether data is the previous file truncated in the middle of a line. Such a file may still be valid:
-// 1000/month becomes 1000/m, and the usage is gone a minute later.
+// isCutShort reports whether data is the previous file truncated in the middle of a line. Such a file may still be valid: a quota
+// of 1000/month becomes 1000/m (per minute), which would erase the month's usage a minute later.
 func isCutShort(data, before []byte) bool {
 	rest, isPrefix := bytes.CutPrefix(before, data)
 	restOfLine, _, hadLineEnd := bytes.Cut(rest, []byte("\n"))
