@@ -32,7 +32,7 @@ type Cluster struct {
 	Nodes          []Node
 	Ready          func(ctx context.Context, addr string) error // returns nil if the node at this HTTP address is ready
 	Stdout, Stderr io.Writer
-	// Log is nil unless the nodes log JSON. Their lines then get no prefix, and those of the cluster go here.
+	// Log gets the supervisor's own messages if the nodes log JSON, and is otherwise nil. If set, the nodes' lines get no prefix.
 	Log *slog.Logger
 	// Reloads gets SIGHUP, which is passed on once the nodes are ready: it would kill a node that has no handler yet.
 	Reloads <-chan os.Signal
