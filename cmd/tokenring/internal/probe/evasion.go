@@ -29,7 +29,7 @@ func (p *probe) usedTests() (tests []func(response) bool) {
 	return tests
 }
 
-// suspect returns a forgery that the site has not been shown to ignore or refuse, or nil.
+// suspect returns the first set of forged headers that the site has not been shown to ignore or refuse, or nil.
 func (p *probe) suspect() *forgery {
 	tests := p.usedTests()
 	for _, f := range p.forgeries {
@@ -44,7 +44,7 @@ func (p *probe) suspect() *forgery {
 	return nil
 }
 
-// trialsOf returns the responses of the extra round that retested f against plain requests, or nil if there was none.
+// trialsOf returns the responses of the extra round that mixed requests forged with f and unforged ones, or nil if there was none.
 func (p *probe) trialsOf(f *forgery) responses {
 	forged := p.responses.of(f)
 	if len(forged) <= trials {
@@ -54,15 +54,15 @@ func (p *probe) trialsOf(f *forgery) responses {
 	return p.responses.inRounds(round, round)
 }
 
-// winsTrials reports whether all forged requests found a new bucket or none, and all plain ones in their round a used one. Since
-// their order is random, this needs no bound on the refill.
+// winsTrials reports whether the forged headers f evaded the limit when they were retested: no forged request hit a used bucket,
+// but all unforged ones of that round did. They were sent in random order, so a refill cannot explain that.
 func (p *probe) winsTrials(f *forgery) bool {
 	forged, beside := p.responses.of(f), p.trialsOf(f).of(nil)
 	if len(beside) == 0 || forged.any(p.isRefused) || !forged.any(response.isAllowed) {
 		return false
 	}
-	// A bucket that is full again within a round is found new or used by chance. Plain requests then show the same
-	// remaining tokens repeatedly.
+	// A bucket that refills completely within a round looks new or used by chance, and so proves nothing. The sign of it is that
+	// unforged requests repeatedly show the same number of remaining tokens.
 	isSteady := func(l Limit) bool {
 		s := p.series(l, beside)
 		return !math.IsInf(s.possibleRefill(), 1) || s.neededRefill() <= 1
@@ -75,8 +75,8 @@ func (p *probe) winsTrials(f *forgery) bool {
 	})
 }
 
-// getsOtherLimit reports whether forged requests, and no plain one before or after them, got another capacity or window
-// for a limit.
+// getsOtherLimit reports whether requests with the forged headers f got a capacity or window for a limit that no unforged request
+// got, before or after them.
 func (p *probe) getsOtherLimit(f *forgery) bool {
 	forged, plain := p.responses.of(f), p.responses.of(nil)
 	if len(forged) == 0 || !plain.inRounds(forged[0].round+1, p.rounds).any(response.hasLimits) {
@@ -89,8 +89,8 @@ func (p *probe) getsOtherLimit(f *forgery) bool {
 	})
 }
 
-// getsOtherBucket reports whether the plain requests can be from one bucket, but not together with the forged ones. It
-// needs the extra round of trialsOf, since a single forged request may have reached a node outside the cluster.
+// getsOtherBucket reports whether one bucket explains the responses to unforged requests, but not those forged with f as well. It
+// needs the round that retests f, since a single forged request may have reached a node outside the cluster.
 func (p *probe) getsOtherBucket(f *forgery) bool {
 	round := p.trialsOf(f)
 	return slices.ContainsFunc(p.judgedLimits(), func(l Limit) bool {

@@ -14,15 +14,17 @@ import (
 
 // A forgery is a set of headers with which a client might get another bucket or plan.
 type forgery struct {
-	name    string // for the report; it has no value that the user gave
+	name    string // for the report; omits the user's header values, which may be credentials
 	evasion *kind  // the finding if the site trusts the headers
 	header  func() http.Header
 }
 
-// invalidPlan needs no guess of a plan's name: middleware that passes the header on responds with 400.
+// invalidPlan detects a site that trusts plan headers, without guessing a plan's name. It sends a name that is too long, so
+// middleware that passes it on to the limiter responds with 400.
 var invalidPlan = &forgery{"X-Plan and X-Tier with an invalid name", believedPlan, planHeader(strings.Repeat("x", limits.MaxNameBytes+1))}
 
-// forgeries returns what a probe tries. The headers of CDNs have their own request, because a CDN may refuse it as a whole.
+// forgeries returns the sets of forged headers to try. The client address headers of CDNs are a separate set, because a CDN may
+// reject any request that has them. own has the user's headers, which replace the guessed plan headers.
 func forgeries(own http.Header) []*forgery {
 	all := []*forgery{
 		forgedAddress("X-Forwarded-For", "X-Real-IP", "Forwarded"),
@@ -37,18 +39,18 @@ func forgeries(own http.Header) []*forgery {
 	return append(all, given)
 }
 
-// forgedAddress has a new address for each request. The addresses are from 198.18.0.0/15, which is reserved for
-// benchmarks, so no real client loses a token.
+// forgedAddress returns a forgery that puts a new client address into the named headers of each request. The addresses are from
+// 198.18.0.0/15, which is reserved for benchmarks, so no real client loses a token.
 func forgedAddress(names ...string) *forgery {
 	var next atomic.Uint32
-	next.Store(rand.Uint32()) // an earlier probe has used other addresses
+	next.Store(rand.Uint32()) // a random start avoids the addresses whose buckets an earlier run has used
 	return &forgery{strings.Join(names, ", "), believedAddress, func() http.Header {
 		n := next.Add(1)
 		address := fmt.Sprintf("198.%d.%d.%d", 18+n%2, n/2%256, 1+n/512%254)
 		h := http.Header{}
 		for _, name := range names {
 			switch name {
-			case "X-Forwarded-For": // a site may count up to three proxies from the right
+			case "X-Forwarded-For": // repeated, since a site behind proxies may read up to the third entry from the right
 				h.Set(name, address+", "+address+", "+address)
 			case "Forwarded":
 				h.Set(name, "for="+address)

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// judge returns what the responses so far show. If no finding has another verdict, the site is limited.
+// judge returns the findings from the responses so far. The site counts as rate limited unless a finding says otherwise.
 func (p *probe) judge() []Finding {
 	all := p.responses
 	switch {
@@ -39,7 +39,8 @@ func (p *probe) judge() []Finding {
 	return found
 }
 
-// redirected reports whether the URL only leads to the page that the user means. A form may respond with a redirect itself.
+// redirected reports whether the URL only redirects to the page that should be probed. A redirect with rate limit headers after a
+// POST or another write does not count, since that is a form's normal response.
 func (p *probe) redirected() bool {
 	first := p.responses[0]
 	isRedirect := first.status/100 == 3 && first.status != http.StatusNotModified && !first.denied
@@ -57,12 +58,13 @@ func (p *probe) showsLevels() bool {
 	return p.responses.any(func(r response) bool { return r.hasLimits() && !r.denied })
 }
 
-// isRefused reports whether a request has failed before any check, unlike the first one.
+// isRefused reports whether a request seems to have failed before it reached the limiter: the response has no rate limit headers,
+// and is a 5xx, or a 4xx other than the status of the probe's first response.
 func (p *probe) isRefused(r response) bool {
 	return r.isError() && !r.hasLimits() && (r.status != p.responses[0].status || r.isServerError())
 }
 
-// readsPlan reports whether an invalid plan, and nothing else, gets the middleware's 400.
+// readsPlan reports whether the site reads the plan from a client's header: only requests with an invalid plan name got a 400.
 func (p *probe) readsPlan() bool {
 	bad := p.responses.where(func(r response) bool { return r.status == http.StatusBadRequest && !r.hasLimits() })
 	return len(bad) > 0 && len(bad) == len(bad.of(invalidPlan))
@@ -79,8 +81,8 @@ func (p *probe) judgeSilence() []Finding {
 	return neverDenied.found(p.sent, p.elapsed.Seconds())
 }
 
-// judgeUnchecked judges requests that were degraded, or passed without a check. If they are few or all in one round, a
-// node may only have stalled briefly.
+// judgeUnchecked judges responses that are marked as degraded, or that passed without a rate limit check. Fewer than three, or all
+// in one round of requests, do not prove that the site fails open: a node may only have stalled briefly.
 func (p *probe) judgeUnchecked(some responses) []Finding {
 	lasts := len(some) >= 3 && some[0].round != some[len(some)-1].round
 	failsClosed := some.any(response.isDenied) || some.any(response.isServerError)
@@ -108,7 +110,8 @@ func (p *probe) judgeCounts() (found []Finding) {
 	return found
 }
 
-// judgeDenials judges a site that hides the headers, by what passed after the first denial. One token may have refilled.
+// judgeDenials judges a site that hides the rate limit headers, by how many requests passed after the first denial. One in eight
+// may pass, since a token may have refilled.
 func (p *probe) judgeDenials() []Finding {
 	denials := p.responses.where(response.isDenied)
 	if p.responses[0].denied {
@@ -125,8 +128,8 @@ func (p *probe) judgeDenials() []Finding {
 	return deniedAfter.found(p.responses.count(passed))
 }
 
-// judgedLimits returns the limits of plain requests. A concurrency slot is released too soon to be seen, so concurrency
-// limits are left out if there are others.
+// judgedLimits returns the limits in the responses to unforged requests. A concurrency slot is released too soon to be seen, so
+// concurrency limits are left out if there are others.
 func (p *probe) judgedLimits() []Limit {
 	all := p.responses.of(nil).limits()
 	if lasting := slices.DeleteFunc(slices.Clone(all), func(l Limit) bool { return l.Concurrent }); len(lasting) > 0 {
@@ -138,7 +141,8 @@ func (p *probe) judgedLimits() []Limit {
 func (p *probe) judgeLimit(s series) []Finding {
 	name := p.describe(s.limit)
 	passedEmpty := s.part(s.where(func(r response) bool { return !r.denied && s.level(r).left == 0 }))
-	// Each of a few separate buckets also passes one request with its last token, but then denies.
+	// Requests that pass with 0 tokens left suggest that the site ignores denials. Several separate buckets would each pass one
+	// such request too, so require many of them, and no denial at all.
 	ignoresDenials := passedEmpty.refutesOneBucket() && len(passedEmpty.responses) > trials && !p.responses.any(response.isDenied)
 	fewest, most := s.span()
 	_, mostAtEnd := s.part(s.inRounds(p.rounds, p.rounds)).span()

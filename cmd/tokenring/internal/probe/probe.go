@@ -21,16 +21,16 @@ import (
 )
 
 const (
-	// FewRequests is the most that a probe sends without Config.Exhaust.
+	// FewRequests is the maximum number of requests that a probe sends without Config.Exhaust.
 	FewRequests = 20
 	// Timeout bounds a whole probe.
 	Timeout = 25 * time.Second
 
-	trials        = 5  // forged requests in the round that retests a forgery, mixed with as many plain ones
+	trials        = 5  // how many forged requests, and how many unforged ones, retest a suspicious header
 	maxConcurrent = 16 // requests in a round
 
-	// A small server drops connections beyond its listen backlog, and they arrive a second later, after a refill. So only this
-	// many requests begin together, and each further one waits for a response, or for acceptTime.
+	// A small server drops connections beyond its listen backlog. TCP retries them a second later, when refilled tokens distort
+	// the counts. So only this many requests begin together, and each further one waits for a response, or for acceptTime.
 	backlog    = 6
 	acceptTime = 50 * time.Millisecond
 )
@@ -39,11 +39,11 @@ const (
 type Config struct {
 	URL         *url.URL
 	Method      string
-	Header      http.Header // of every request
+	Header      http.Header // sent with every request
 	Body        string      // sent as a form, unless Header has a Content-Type
-	Forge       http.Header // tried in place of the guessed plans
+	Forge       http.Header // headers to forge, instead of X-Plan and X-Tier with guessed plan names
 	Exhaust     bool        // continue until a request is denied
-	MaxRequests int         // in all
+	MaxRequests int         // the maximum for the whole probe
 
 	// Tests replace the network and the order of requests.
 	transport http.RoundTripper
@@ -56,10 +56,10 @@ type probe struct {
 	forgeries []*forgery
 	responses responses
 	began     time.Time
-	elapsed   time.Duration // until the end of the last round
+	elapsed   time.Duration // from began until the end of the last round of requests
 	rounds    int
 	sent      int
-	failure   error // of a request that got no response; no round follows it
+	failure   error // why a request got no response; once set, no further round is sent
 }
 
 // Run probes a site.
@@ -67,7 +67,7 @@ func Run(ctx context.Context, c Config) Report {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
 	if c.transport == nil {
-		// A connection for each request reaches all servers behind a TCP load balancer, and no request is sent twice.
+		// Without keep-alive, requests spread over all servers behind a TCP load balancer, and net/http never retries one.
 		c.transport = &http.Transport{DisableKeepAlives: true, MaxResponseHeaderBytes: 256 << 10}
 	}
 	if c.shuffle == nil {
@@ -86,7 +86,7 @@ func (p *probe) gather(ctx context.Context) {
 	}
 	p.send(ctx, plain(3))
 	if !p.responses.any(response.hasLimits) {
-		p.exhaust(ctx) // without headers, only an empty bucket can be told from a new one
+		p.exhaust(ctx) // without rate limit headers, a forged request's new bucket shows only once ours is empty
 	}
 	if !p.responses.any(response.showsLimiter) {
 		return
@@ -103,7 +103,7 @@ func (p *probe) gather(ctx context.Context) {
 // exhaust sends rounds until a request is denied, if the user has asked for that. It stops at a server error.
 func (p *probe) exhaust(ctx context.Context) {
 	for p.lacksDenial() && p.canSend() && !p.responses.any(response.isServerError) {
-		spare := (p.MaxRequests - p.sent) / 4 // the forged requests may have to follow
+		spare := (p.MaxRequests - p.sent) / 4 // leave part of MaxRequests for the forged requests that may follow
 		p.send(ctx, plain(max(min(p.sent/2, spare, maxConcurrent), 4)))
 	}
 }

@@ -26,7 +26,7 @@ func (v Verdict) Failed() bool { return v == NotLimited || v == Evadable }
 type Report struct {
 	Verdict  Verdict     `json:"verdict"`
 	Requests int         `json:"requests"`
-	Statuses map[int]int `json:"statuses"` // how many responses had each
+	Statuses map[int]int `json:"statuses"` // the number of responses by HTTP status
 	Limits   []Limit     `json:"limits"`
 	Findings []Finding   `json:"findings"`
 }
@@ -89,7 +89,8 @@ var (
 	word      = regexp.MustCompile(`[\w.-]{3,}`)
 )
 
-// safeName returns a name from a response, or "" if it is no name of a limit, or repeats what may be a credential.
+// safeName returns a limit's name from a response if it is safe to print. It returns "" if the name is malformed, or echoes a part
+// of the request that may be a credential.
 func (c *Config) safeName(name string) string {
 	private := []string{c.URL.User.String(), c.Body}
 	for _, values := range []http.Header{c.givenHeader(), c.Forge, http.Header(c.URL.Query())} {
@@ -97,7 +98,7 @@ func (c *Config) safeName(name string) string {
 			private = append(private, v...)
 		}
 	}
-	const telling = 8 // bytes; a shorter name, such as "api", is part of many a key by chance
+	const telling = 8 // bytes; a shorter name, such as "api", may occur inside a credential by chance
 	repeats := func(secret string) bool {
 		return strings.Contains(name, secret) || len(name) >= telling && strings.Contains(secret, name)
 	}

@@ -41,7 +41,7 @@ func (c *Config) request(ctx context.Context, f *forgery) (response, error) {
 	defer res.Body.Close()
 	r := parseResponse(c.Method, res.StatusCode, res.Header)
 	r.arrived = time.Now()
-	if res.StatusCode != http.StatusSwitchingProtocols { // that body ignores the context
+	if res.StatusCode != http.StatusSwitchingProtocols { // after a 101, canceling the context would not end the read
 		defer time.AfterFunc(maxBodyTime, cancel).Stop()
 		_, _ = io.CopyN(io.Discard, res.Body, maxBody) // only the headers matter
 	}

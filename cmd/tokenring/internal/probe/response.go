@@ -14,7 +14,7 @@ const maxLimits = 32
 
 // A Limit is a limit as the headers describe it. Plans with different parameters count as different Limits.
 type Limit struct {
-	Name       string `json:"name"` // empty if the headers have none, as Envoy's
+	Name       string `json:"name"` // empty if the headers name no limit, as with Envoy
 	Capacity   int64  `json:"capacity"`
 	Window     int64  `json:"window_seconds,omitempty"` // seconds to refill an empty bucket, rounded up
 	Concurrent bool   `json:"concurrent,omitempty"`
@@ -30,7 +30,7 @@ type level struct {
 // A response is what a probe keeps of an HTTP response.
 type response struct {
 	round   int
-	forgery *forgery // nil for a plain request
+	forgery *forgery // the forged headers of the request; nil if it had none
 	arrived time.Time
 	status  int
 	levels  []level
@@ -39,8 +39,8 @@ type response struct {
 	degraded    bool
 	shadow      bool // a limit in shadow mode would have denied the request
 	retryAfter  bool
-	cached      bool // it says that it is from a cache, or asks to be cached
-	silentCache bool // it is from nginx, whose cache adds no header
+	cached      bool // the headers show a cache hit, or allow caching
+	silentCache bool // the response may be cached without saying so: nginx's cache adds no header
 }
 
 func (r response) hasLimits() bool     { return len(r.levels) > 0 }
@@ -59,8 +59,8 @@ func (r response) hasTokens() bool {
 	return r.hasLimits() && !slices.ContainsFunc(r.levels, func(v level) bool { return v.left == 0 })
 }
 
-// levelOf returns the state of a limit with the fewest tokens. A response can also have an older state, from an
-// application's cache or from a check in two places.
+// levelOf returns the bucket state that r reports for l. If there are several, as from an application's cache or from checks in
+// two places, it takes the one with the fewest tokens, since the others are older.
 func (r response) levelOf(l Limit) (lowest level, found bool) {
 	for _, v := range r.levels {
 		if v.Limit == l && (!found || v.left < lowest.left) {
@@ -81,7 +81,7 @@ func (r response) deniedAfter(earlier responses) bool {
 	case r.hasLimits():
 		return r.retryAfter || changed && !r.hasTokens()
 	}
-	// A firewall may also send 403, for a forged header.
+	// A firewall may send 403 for a forged header. So a forged request's 403 counts as a denial only after an earlier denial.
 	return r.status == http.StatusForbidden && changed && (r.isPlain() || earlier.any(response.isDenied))
 }
 
@@ -169,8 +169,8 @@ func parseLevels(h http.Header) (levels []level) {
 	return levels
 }
 
-// parseOlderLevels reads each set of the headers that end in Limit, Remaining and Reset. Envoy lists windows in the first:
-// "10, 10;w=60".
+// parseOlderLevels reads the headers prefix+"Limit", "Remaining" and "Reset", which may list several limits. Envoy adds the window
+// to the Limit header: "10, 10;w=60".
 func parseOlderLevels(h http.Header, prefix string) (levels []level) {
 	policies, resets := parseList(h, prefix+"Limit"), parseList(h, prefix+"Reset")
 	for i, remaining := range parseList(h, prefix+"Remaining") {
@@ -185,7 +185,7 @@ func parseOlderLevels(h http.Header, prefix string) (levels []level) {
 				v.Window, _ = number(p.params["w"])
 			}
 		}
-		const timestamps = 1e9 // some limiters send the Unix time
+		const timestamps = 1e9 // a Reset this large is a Unix time and not a number of seconds, and is ignored
 		if reset, _ := number(valueAt(resets, i)); reset < timestamps {
 			v.moreAfter = reset
 		}
@@ -222,7 +222,7 @@ func parseList(h http.Header, name string) (list []item) {
 	return list
 }
 
-// number reads a count that is small enough for sums, or returns 0.
+// number parses a count below 2^53, so that sums cannot overflow. Otherwise it returns 0 and false.
 func number(text string) (int64, bool) {
 	n, err := strconv.ParseUint(text, 10, 53)
 	if err != nil {

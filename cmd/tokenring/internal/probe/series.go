@@ -28,7 +28,7 @@ func (s series) level(r response) level {
 	return v
 }
 
-// span returns the fewest and the most tokens that an allowed request has left. Without one, most is -1.
+// span returns the lowest and the highest count of remaining tokens among the allowed requests. If none was allowed, most is -1.
 func (s series) span() (fewest, most int64) {
 	fewest, most = math.MaxInt64, -1
 	for _, r := range s.where(response.isAllowed) {
@@ -74,7 +74,7 @@ func (s series) possibleRefill() float64 {
 	for _, r := range s.responses {
 		moreAfter := float64(s.level(r).moreAfter)
 		if r.denied && moreAfter > math.Ceil(window/capacity) && moreAfter <= seconds+1 {
-			return unbounded // a lockout may have ended
+			return unbounded // the denial may be from a lockout that ended during the probe
 		}
 		if !r.denied {
 			soonest, latest = min(soonest, moreAfter), max(latest, moreAfter)
@@ -85,20 +85,23 @@ func (s series) possibleRefill() float64 {
 	switch {
 	case isRate:
 		return math.Ceil(seconds * capacity / (window - 1))
-	case soonest <= seconds+1: // a period may have ended
+	case soonest <= seconds+1: // a quota's period may have ended during the probe, which restores all tokens
 		return unbounded
-	case window == 0: // any kind; soonest is the time until the bucket is full
+	case window == 0: // without a window the algorithm is unknown; soonest is then the time until the bucket is full
 		return usedBefore + math.Ceil(seconds*float64(len(s.responses))/(soonest-1))
-	case soonest+seconds >= window: // a sliding window, whose earlier hits can expire at any moment, or a new period
+	case soonest+seconds >= window:
+		// A sliding window, or a quota whose period has just begun. Tokens used before the probe may come back at any moment.
 		return usedBefore + 1
 	}
 	return math.Ceil(seconds * capacity / (window - 1))
 }
 
-// tolerance is a refill that is too small to hide a second bucket, which would get about half of the requests.
+// tolerance returns how many unexplained tokens count as noise: a fifth of the allowed requests. That cannot hide a second bucket,
+// which would get about half of the requests.
 func (s series) tolerance() int64 { return int64(s.count(response.isAllowed) / 5) }
 
-// refutesOneBucket reports whether more requests passed than one bucket allows. A stray refund by other traffic is not enough.
+// refutesOneBucket reports whether more requests passed than one bucket allows. It ignores a small excess, which another client's
+// refund could cause.
 func (s series) refutesOneBucket() bool {
 	needed := s.neededRefill()
 	return float64(needed) > s.possibleRefill() && needed > max(s.tolerance(), 1)
@@ -120,7 +123,8 @@ func (s series) provesOneBucket() bool {
 	case len(s.responses) >= 2*enough && needed == 0 && s.gaps() <= int64(min(allowed/2, enough)):
 		return true
 	}
-	// The bucket changes between rounds, but perhaps not within the first ones, or within a large one.
+	// Refills or other traffic have disturbed the token counts. An undisturbed countdown still proves a single bucket, either over
+	// the first rounds of requests or within one large round.
 	proved := s.part(s.inRounds(1, firstRounds)).countsDown(enough)
 	for round := firstRounds + 1; round <= s.responses[len(s.responses)-1].round; round++ {
 		part := s.part(s.inRounds(round, round))
@@ -129,7 +133,8 @@ func (s series) provesOneBucket() bool {
 	return proved
 }
 
-// highestCost returns an upper bound on the cost of a request. At twice the cost, two buckets fall as fast as one.
+// highestCost returns an upper bound on the tokens that one request costs. The cost matters because two buckets that share the
+// requests at cost 2 drain as fast as one bucket at cost 1.
 func (s series) highestCost() int64 {
 	_, most := s.span()
 	return s.limit.Capacity - most
@@ -141,8 +146,8 @@ func (s series) fallsBy(cost int64) bool {
 	return most-fewest >= cost*int64(s.count(response.isAllowed)-1)
 }
 
-// followsRate reports whether the tokens fell far, and to within one as in a single bucket that refills at the stated rate.
-// Responses can overtake each other, so the numbers of a round are compared in sorted order.
+// followsRate reports whether the remaining tokens fell by more than a few, and match, to within one token, a simulated bucket
+// that refills at the rate in the headers. Concurrent responses can overtake each other, so their counts are compared sorted.
 func (s series) followsRate() bool {
 	first, last := s.responses[0], s.responses[len(s.responses)-1]
 	if fewest, most := s.span(); s.highestCost() != 1 || s.limit.Window == 0 || most-fewest <= trials {
@@ -201,7 +206,7 @@ func (s series) isExhausted() bool {
 	return allowed == 0 || allowed < enough && !s.beganFull()
 }
 
-// beganFull reports whether the first request found the bucket full, if it cost as much as the second one.
+// beganFull reports whether the first request found the bucket full. It assumes that the first two requests cost the same.
 func (s series) beganFull() bool {
 	first := s.responses[0]
 	used := s.limit.Capacity - s.level(first).left
@@ -209,13 +214,14 @@ func (s series) beganFull() bool {
 	return !first.denied && (used <= 1 || second >= 0 && used == s.level(first).left-second)
 }
 
-// foundUsed reports whether a response is from a bucket that had been used before. A new one would have left the most tokens.
+// foundUsed reports whether r is from a bucket that had been used before. A new bucket would show the highest count of remaining
+// tokens in the series.
 func (s series) foundUsed(r response) bool {
 	fewest, most := s.span()
 	v, ok := r.levelOf(s.limit)
 	switch {
 	case !ok:
-		return r.denied && !r.hasLimits() && fewest == 0 // a denial of this limit that has lost its headers
+		return r.denied && !r.hasLimits() && fewest == 0 // attribute a denial without headers to this limit if it was seen empty
 	case r.denied:
 		return v.left < max(v.Capacity, 1)
 	}
