@@ -19,14 +19,15 @@ const (
 	day           = 24 * time.Hour
 	authorityLife = 3650 * day
 	certLife      = 365 * day
-	// leastLife is the validity that a CA must have left. Nodes would soon warn about a shorter certificate.
+	// leastLife is how long a CA must still be valid to issue certificates. They expire no later than the CA, and nodes warn of a
+	// certificate that expires soon.
 	leastLife = 30 * day
 	// backdating lets a host whose clock is behind accept a new certificate.
 	backdating = day
 )
 
-// commonNames are in each node's certificate for clients: loopback for commands on the host itself, and one name for
-// gateways that verify all nodes against the same one.
+// commonNames are in every certificate that a node presents to clients: the loopback names for commands on its own host, and
+// "tokenring" for gateways that verify all nodes against a single server name.
 var commonNames = []host{"localhost", "127.0.0.1", "::1", "tokenring"}
 
 // A keyPair is a certificate and its private key, in PEM.

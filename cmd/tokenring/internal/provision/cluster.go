@@ -30,8 +30,8 @@ const (
 
 var reservedNames = []string{caDir, callersDir, operatorDir, renewedDir}
 
-// These directories have an empty file for each name, so that a later run only adds files. The entry of a host is written
-// after its directory, which may then be moved away.
+// These directories record the hosts and the extra certificate names (SANs) as one empty file each, so that a later run only adds
+// files. A host is recorded after its own directory is written, and stays known if the operator moves that directory away.
 const (
 	hostsDir = caDir + "/hosts"
 	sansDir  = caDir + "/sans"
@@ -40,8 +40,8 @@ const (
 // nameFile has the name of the cluster. The operator changes it after tokenring rename.
 const nameFile = caDir + "/cluster"
 
-// protectFile exists if new hosts get protectSetting. The choice cannot be read from the settings of earlier hosts, whose
-// directories may have been moved away.
+// protectFile is a marker: if it exists, new hosts get the setting protect-usage. The choice cannot be read from the settings of
+// earlier hosts, whose directories may have been moved away.
 const protectFile = caDir + "/protect-usage"
 
 // The names of the CAs' files in caDir, without .crt and .key.
@@ -74,11 +74,11 @@ type cluster struct {
 	name string
 	dir  string
 	now  time.Time
-	// Any certificate from the CA of the peers lets its holder join, so the certificates for clients have another CA.
+	// Any certificate from the peers CA lets its holder join the cluster, so another CA signs those that nodes present to clients.
 	peers, clients *authority
 	hosts, sans    []host
 	protectsUsage  bool
-	shared         map[string][]byte // by name; nil until loadShared
+	shared         map[string][]byte // the files that are the same on all hosts, by name; nil until loadShared
 	sources        []string          // the paths from which loadShared has read
 }
 
@@ -233,7 +233,7 @@ func (c *cluster) currentCopy(name string) (path string, data []byte, err error)
 		path := filepath.Join(c.dir, string(h), name)
 		data, err := os.ReadFile(path)
 		switch {
-		case errors.Is(err, fs.ErrNotExist): // it was moved to its host
+		case errors.Is(err, fs.ErrNotExist): // the operator has moved this copy to its host
 		case err != nil:
 			return "", nil, err
 		case !bytes.Equal(data, original):
@@ -276,7 +276,7 @@ func (c *cluster) addSANs(names []host) (files []file) {
 	return files
 }
 
-// addProtection gives all later hosts protectSetting if that is wanted, and returns the file that records it.
+// addProtection turns on protect-usage for all hosts added from now on, if isWanted. It returns the marker file to write, if any.
 func (c *cluster) addProtection(isWanted bool) []file {
 	if !isWanted || c.protectsUsage {
 		return nil

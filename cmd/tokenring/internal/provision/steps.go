@@ -32,7 +32,8 @@ The certificates expire on %s. Renew them with --renew.
 
 func (c *cluster) firstSteps(hosts []host) string {
 	first := hosts[0]
-	admin := input.ShellWord(first.at(adminPort)) // for --admin: a later serve would take TOKENRING_ADMIN as its listen address
+	// The printed commands use --admin and do not export TOKENRING_ADMIN, which a later serve would take as its listen address.
+	admin := input.ShellWord(first.at(adminPort))
 	url := "https://" + first.at(httpPort) + "/v1/check?limit=api&key=test"
 	return fmt.Sprintf(firstStepsText, c.name, c.path(), sizeNote(len(hosts))+c.protectionNote(), c.startSteps(hosts),
 		c.path(callersDir, "ca.crt"), c.path(callersDir, "token"), input.ShellWord(url),
@@ -107,15 +108,15 @@ func (c *cluster) startSteps(hosts []host) string {
 	return text
 }
 
-// installLoopText makes the files readable by the group of the packaged service, and by no other user.
-// The loop ends with the first failure, and its status, and leaves no keys in the home directory.
+// installLoopText is a shell loop that copies each host's files to it, readable only by root and the service's group. It exits
+// with the status of the first failure, and leaves no keys in the remote home directory.
 const installLoopText = `  (for host in %s; do
     scp -r %s/"$host" "%s:tokenring-init" &&
     ssh -t "$host" 'trap "rm -r tokenring-init" EXIT; sudo install -g tokenring -m 640 -t /etc/tokenring tokenring-init/*%s' || exit
   done)
 `
 
-// installLoop returns the commands that install each host's directory below dir, which is quoted.
+// installLoop returns the commands that install each host's subdirectory of dir on that host. dir must be shell-quoted.
 func installLoop(dir string, hosts []host, then string) string {
 	target := "${host}"
 	if slices.ContainsFunc(hosts, host.isIPv6) {

@@ -60,7 +60,7 @@ const protectSetting = "protect-usage: true"
 func (c *cluster) configOf(h host, all []host) []byte {
 	protection := protectSetting
 	if !c.protectsUsage {
-		protection = "#" + protection // not false, since earlier releases refuse a file with this field
+		protection = "#" + protection // commented out instead of false, since earlier releases reject this field
 	}
 	return fmt.Appendf(nil, configTemplate, h.id(), c.name, h, membership(all), listeners(h), protection)
 }
