@@ -83,7 +83,7 @@ func (e environment) exporter() (exporter, error) {
 func (e environment) validateSampler() error {
 	sampler, arg := e.get("OTEL_TRACES_SAMPLER"), e.get("OTEL_TRACES_SAMPLER_ARG")
 	if arg.value != "" && (sampler.is("traceidratio") || sampler.is("parentbased_traceidratio")) {
-		if ratio, err := strconv.ParseFloat(arg.value, 64); err != nil || !(ratio >= 0 && ratio <= 1) { // NaN is neither
+		if ratio, err := strconv.ParseFloat(arg.value, 64); err != nil || !(ratio >= 0 && ratio <= 1) { // also rejects NaN
 			return fmt.Errorf("%s: %q is not a ratio: expected 0 to 1, such as 0.01", arg.name, arg.value)
 		}
 	}

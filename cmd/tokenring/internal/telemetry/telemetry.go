@@ -66,7 +66,7 @@ func Start(ctx context.Context, c Config) (*Tracing, error) {
 func newExporter(ctx context.Context, kind exporter) (sdktrace.SpanExporter, error) {
 	switch kind {
 	case console:
-		signal.Ignore(syscall.SIGPIPE) // or the node would die with the reader of its standard output
+		signal.Ignore(syscall.SIGPIPE) // otherwise a closed pipe on standard output would kill the node
 		return stdouttrace.New()
 	case otlpGRPC:
 		return otlptracegrpc.New(ctx)
@@ -101,7 +101,7 @@ type errorLog struct {
 
 	mu         sync.Mutex // guards the following
 	logged     time.Time
-	suppressed int // errors since then
+	suppressed int // how many errors were dropped since the last log line
 }
 
 func (l *errorLog) Handle(err error) {
