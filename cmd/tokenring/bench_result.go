@@ -19,7 +19,7 @@ type benchResult struct {
 	Seconds  float64 `json:"seconds"`
 	Rate     float64 `json:"checks_per_second"`
 	loadgen.Tally
-	Latency latencies      `json:"latency_ms"` // of requests
+	Latency latencies      `json:"latency_ms"` // per request, which may have several checks
 	CPU     float64        `json:"cpu"`        // how many cores this program kept busy
 	Offered *benchSchedule `json:"offered,omitempty"`
 }

@@ -119,7 +119,7 @@ consumes no tokens and does not sleep.`,
 			switch {
 			case err != nil:
 				return &exitError{codeFailed, explainOrder(err, args)}
-			case !allowed && !request.Charge: // a script that repeats a denied check would charge it again
+			case !allowed && !request.Charge: // a --charge is counted even if denied, so exit with 0: a retry would charge twice
 				return &exitError{code: codeDenied}
 			}
 			return nil
@@ -187,12 +187,12 @@ func check(c *cobra.Command, request adminapi.CheckRequest, wait waitFlag, forma
 		warn(c, "%[1]s is the name of a limit, but was checked as a key of the limit default: expected %[2]s %[1]s KEY, or --limit default",
 			printable(request.Key), c.CommandPath())
 	}
-	if request.Pause > 0 { // "allowed" says nothing about a pause
+	if request.Pause > 0 { // the node's "allowed" does not say whether the pause was set, so derive that here
 		a = longestPaused(a)
 		a.Allowed = new(a.PausedFor > 0 || a.Degraded)
 	}
-	// Without --costs, --plan and --anchor-day, the output keeps its original form: scripts search it for "allowed", and a
-	// line for each limit would mislead them.
+	// Scripts search the output for "allowed", and a line for each limit could match although the check was denied. So only a
+	// terminal gets those lines, unless --costs, --plan or --anchor-day is given.
 	asked := request.Costs != nil || request.Given()
 	text := checkLine(a, &request, asked)
 	if a.Lease != "" && !request.Charge {
@@ -277,7 +277,7 @@ func outcome(a adminapi.CheckResult, request *adminapi.CheckRequest, withUsed bo
 	case request.DryRun:
 		verdict = "would be " + verdict
 	case a.Wait > 0 && !a.Degraded:
-		return verdict // the numbers are from before the sleep
+		return verdict // omit the token counts, which are from before --wait slept
 	}
 	return verdict + ", " + figures(a, withUsed)
 }

@@ -97,7 +97,7 @@ func (w *waitFlag) check(ctx context.Context, api *adminapi.Client, request admi
 		return adminapi.CheckResult{}, port.resp, errors.New("interrupted while waiting for tokens")
 	case err == nil && (a.Wait > 0 || port.checks > 1):
 		port.last.Wait = time.Since(begin).Milliseconds()
-	case err != nil && (port.checks == 0 || *port.last.Allowed): // otherwise the last denial says why the wait has ended
+	case err != nil && (port.checks == 0 || *port.last.Allowed): // if the last check was denied, that denial is returned instead of err
 		return adminapi.CheckResult{}, port.resp, err
 	}
 	return port.last, port.resp, nil

@@ -21,7 +21,7 @@ func addAddressFlag(c *cobra.Command, port adminapi.Port) {
 	documentVariables(c, port.Variable)
 }
 
-// clientFor returns a client for the address in the command's flag if that was given, and otherwise for the implied one.
+// clientFor returns a client for a port. The address is from the port's flag, or else its environment variable or default.
 func clientFor(c *cobra.Command, port adminapi.Port) (*adminapi.Client, error) {
 	if c.Flags().Changed(port.Flag) {
 		return port.At(c.Flag(port.Flag).Value.String()), nil
@@ -33,7 +33,7 @@ func clientFor(c *cobra.Command, port adminapi.Port) (*adminapi.Client, error) {
 // An adminPort has the client and the output settings of a command that calls the admin port of a node.
 type adminPort struct {
 	*adminapi.Client
-	warning    string // the last one from the node, printed when the command ends
+	warning    string // the node's last warning header, printed when the command ends
 	format     string
 	toTerminal bool // the output is shown, and not read by a program
 }

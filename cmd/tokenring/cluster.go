@@ -20,7 +20,7 @@ import (
 
 const (
 	mostNodes = 100
-	portStep  = 10 // from the ports of one node to those of the next
+	portStep  = 10 // each node's port numbers are this much above those of the previous node
 )
 
 func newCluster() *cobra.Command {
@@ -72,7 +72,7 @@ gracefully, and a second one kills them.`,
 				}
 			}
 			flags := serveFlags()
-			_ = flags.Parse(extra) // planCluster has done so without an error
+			_ = flags.Parse(extra) // cannot fail, since planCluster has parsed the same flags
 			cl.Log = daemon.JSONLogger(flags, os.Environ(), cl.Stderr)
 			return daemon.LogExit(cl.Log, cl.Run(c.Context()))
 		},
@@ -201,7 +201,7 @@ func spreadRESP(local []localcluster.Node, extra []string) error {
 	for i := range local {
 		n := &local[i]
 		n.RESP = net.JoinHostPort(cmp.Or(host, "127.0.0.1"), strconv.Itoa(base+portStep*i))
-		n.Args = append(n.Args, "--resp", n.RESP) // the last value counts
+		n.Args = append(n.Args, "--resp", n.RESP) // overrides the user's --resp, which comes earlier in Args
 	}
 	return nil
 }

@@ -43,7 +43,7 @@ func diagnose(c *cobra.Command, p *adminPort, ignored []string) error {
 	return &exitError{code: 2}
 }
 
-// describeDiagnosis lists the checks without findings first, since a terminal shows the end.
+// describeDiagnosis formats the results of the health checks. Those with findings come last, so that they stay on screen.
 func describeDiagnosis(d adminapi.Diagnosis) string {
 	var plain, found strings.Builder
 	var failed []string

@@ -51,7 +51,7 @@ type eventReader struct {
 	follow bool
 
 	all  adminapi.EventPage // what -o json prints at the end
-	seen map[string]bool    // the gaps that were already printed, and that the node still reports
+	seen map[string]bool    // the warnings about missing events that were printed, and that the node still reports
 }
 
 func (r *eventReader) run(c *cobra.Command, p *adminPort, _ []string) error {
@@ -120,7 +120,8 @@ func (r *eventReader) print(c *cobra.Command, format string, page *adminapi.Even
 	return nil
 }
 
-// warnOf prints a warning for each new gap in the events. With --follow, a gap that ends and recurs counts as new.
+// warnOf prints each of the node's warnings about missing events (gaps) once. With --follow, a gap that ends and recurs is printed
+// again.
 func (r *eventReader) warnOf(c *cobra.Command, gaps []adminapi.EventGap) {
 	seen := r.seen
 	if r.follow {

@@ -11,8 +11,8 @@ import (
 // durationAgo matches a duration as people say it, such as "2 hours ago" or "an hour ago".
 var durationAgo = regexp.MustCompile(`^(?i)(an?\s+)?(.+?)\s+ago$`)
 
-// plainSince returns the value of --since as a duration or a time, which nodes of all releases read. As for journalctl,
-// today and yesterday begin at midnight in the zone of now, which a node would not know.
+// plainSince converts a --since such as "2 hours ago" or "today" to a duration or a time, which nodes of all releases accept. As
+// in journalctl, "today" and "yesterday" begin at midnight in the user's time zone, which a node would not know.
 func plainSince(since string, now time.Time) string {
 	text := strings.TrimSpace(since)
 	if back, isDay := map[string]int{"today": 0, "yesterday": 1}[strings.ToLower(text)]; isDay {

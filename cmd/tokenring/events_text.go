@@ -29,7 +29,7 @@ func describeEvent(e *adminapi.Event) string {
 	switch e.Type {
 	case "locked":
 		return "locked out until " + localTime(e.Until) + plan
-	case "paused": // an extension of the pause causes no event
+	case "paused": // "at least", since a pause can be extended without a new event
 		return "paused until at least " + localTime(e.Until) + plan
 	case "threshold":
 		return fmt.Sprintf("reached %d%% of its quota, %d of %d used%s", e.Percent, e.Used, e.Quota, plan)
@@ -50,7 +50,7 @@ func describeDenials(e *adminapi.Event) string {
 	if took := e.LastTime.Sub(e.Time).Round(time.Second); took > 0 {
 		text += fmt.Sprint(" in ", took)
 	}
-	if e.Reason == "paused" { // in the output of key show, "paused" must mean that the key is paused now
+	if e.Reason == "paused" { // avoid the word "paused": scripts search key show for it to learn the current state
 		return text + ": pause"
 	}
 	return text + ": " + e.Reason + map[string]string{

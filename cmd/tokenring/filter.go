@@ -20,7 +20,8 @@ func (f *filter) addTo(c *cobra.Command, keyUsage string) {
 	c.Args = f.read
 }
 
-// read adds the arguments to the flags, and validates both. With --limit, an argument is the key, as for tokenring key show.
+// read fills in the limit and the key from the positional arguments, and validates them. If --limit is given, a single argument is
+// the key, as for tokenring key show.
 func (f *filter) read(c *cobra.Command, args []string) error {
 	if err := misplacedValue(c.Flags(), args); err != nil {
 		return err

@@ -82,7 +82,8 @@ Make sure that the node has stopped, because the gap ends when you accept it.`,
 			return err
 		}
 		text := "Accepted: " + describeGap(gap) + "\n"
-		if gap.AcceptedFor != string([]rune(strings.TrimSpace(reason))) { // JSON replaces invalid UTF-8 in the same way
+		// The conversion to runes replaces invalid UTF-8, as JSON encoding did when the reason was sent.
+		if gap.AcceptedFor != string([]rune(strings.TrimSpace(reason))) {
 			text += "It was already accepted, and keeps its reason: " + printable(gap.AcceptedFor) + "\n"
 		}
 		return show(c, p.format, resp.JSON, text)
@@ -91,7 +92,7 @@ Make sure that the node has stopped, because the gap ends when you accept it.`,
 	return c
 }
 
-// describeGap returns the reason and the extent of a gap.
+// describeGap returns the reason and the extent of a gap: a time span for which usage reports may lack checks.
 func describeGap(g admin.UsageInterval) string {
 	to, node := "now", ""
 	if g.To != nil {

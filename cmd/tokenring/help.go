@@ -60,8 +60,8 @@ func addHelp(root *cobra.Command) {
 	help.Args, help.Example = knownTopic, "  tokenring help limits set"
 }
 
-// addCompletion makes cobra's command completion a group, which refuses an unknown shell. It must follow SetOut, because the
-// command keeps the writer.
+// addCompletion adds cobra's "completion" command, and makes it reject an unknown shell. Call it after root.SetOut, because cobra
+// captures the output writer when it creates the command.
 func addCompletion(root *cobra.Command) {
 	root.InitDefaultCompletionCmd()
 	completion, _, _ := root.Find([]string{"completion"}) // it has just been added
@@ -77,7 +77,7 @@ func knownTopic(help *cobra.Command, args []string) error {
 	return knownCommand(topic, rest)
 }
 
-// execute runs the root command. It refuses an unknown command also before --help, for which cobra checks no argument.
+// execute runs the root command. It makes "tokenring TYPO --help" an error, where cobra would just print the general help.
 func execute(ctx context.Context, root *cobra.Command) error {
 	var unknown error
 	help := root.HelpFunc()
@@ -147,8 +147,8 @@ func newGroup(c *cobra.Command, commands ...*cobra.Command) *cobra.Command {
 	return c
 }
 
-// isGroup reports whether a command only holds subcommands. A parent with --admin, such as gaps, also has an action of its
-// own.
+// isGroup reports whether a command only holds subcommands. A parent that has the flag --admin, such as "tokenring gaps", calls a
+// node itself, and so is no group.
 func isGroup(c *cobra.Command) bool {
 	return c.HasAvailableSubCommands() && c.Flags().Lookup("admin") == nil
 }
@@ -293,7 +293,7 @@ func policies() []string {
 
 // complete makes shells offer values for a flag.
 func complete(c *cobra.Command, flag string, values ...string) {
-	// This fails only if the flag does not exist, or has values already.
+	// This fails only if the flag does not exist, or already has a completion function.
 	_ = c.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp))
 }
 

@@ -100,7 +100,7 @@ in one of the limits.`,
 		}
 		notePlan(c, who.Plan, &a.CheckResult)
 		answer, text := resp.JSON, keyLines(&a, &t, &who)+explainRule(&a)
-		if a.Rule == nil && !strings.HasPrefix(t.limit, "envoy:") { // an older node
+		if a.Rule == nil && !strings.HasPrefix(t.limit, "envoy:") { // the node is too old to send the rule, so skip the events too
 			return show(c, p.format, answer, text)
 		}
 		if recent, err := p.recentEvents(c.Context(), t.limit, eventKey(&a, t.key)); err == nil {

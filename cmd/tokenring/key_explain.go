@@ -86,8 +86,8 @@ func originOf(t *admin.Terms) string {
 	return text
 }
 
-// eventKey returns the key by which to query events: the node's form of it, or an IP address as it was typed. A query for
-// an IPv6 address also finds the events of its network.
+// eventKey returns the key by which to query events: normally the one in the node's response, which may be hashed. An IP address
+// stays as it was typed, since a query for an IPv6 address also finds the events of its network.
 func eventKey(k *adminapi.KeyState, typed string) string {
 	if _, err := netip.ParseAddr(typed); err == nil {
 		return typed

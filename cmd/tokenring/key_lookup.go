@@ -59,7 +59,7 @@ func describeVerdict(v *adminapi.KeyVerdict, p *adminPort) string {
 		text += v.Effect + ":\n"
 	}
 	for _, line := range v.Commands {
-		// The address goes before the arguments, which may begin with "--".
+		// Insert --admin after the two-word subcommand. At the end of the line it could follow "--", and not count as a flag.
 		if words := strings.SplitN(line, " ", 4); len(words) == 4 {
 			line = p.Command(words[1]+" "+words[2]) + " " + words[3]
 		}

@@ -112,8 +112,8 @@ func encodeYAML(value any) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// listLimits returns a table with a row for each limit. It omits the nodes where limits were changed if the names
-// need that room.
+// listLimits returns a table with a row for each limit. If the table is too wide for a terminal, the column SOURCE omits the node
+// on which each limit was edited.
 func listLimits(all []admin.Limit) string {
 	t := limitsTable(all, origin)
 	if t.wraps() {
@@ -245,8 +245,8 @@ func terms(t *admin.Terms) string {
 	return fmt.Sprintf("%s, burst %d", rate, burst)
 }
 
-// options returns the settings of a limit or an override that terms does not show, as a limits file has them. It omits
-// plans.
+// options formats the settings of a limit or an override as "field: value", except for plans and for the parameters (rate, burst,
+// quota and so on), which the function terms formats.
 func options(l *admin.Limit) string {
 	var all []string
 	s := specOf(l)
@@ -317,7 +317,7 @@ func ago(d time.Duration) string {
 	return fmt.Sprintf("%dd ago", d/(24*time.Hour))
 }
 
-// shownKey returns the key to print for one that the operator has typed: the node's digest, if it has sent one.
+// shownKey returns the key to print: its hash if the node has responded with one, as for secret keys, or else the typed key.
 func shownKey(typed, fromNode string) string {
 	if bucket.IsDigest(fromNode) {
 		return fromNode

@@ -66,7 +66,7 @@ func applyLimits(c *cobra.Command, p *adminPort, data []byte, set *limits.Set, p
 			}
 		}
 	}
-	// Only the node knows its backend, and the limits that are not in the file.
+	// Add the warnings that only the node can give: those that depend on its backend, or on limits that are not in the file.
 	for _, text := range after.Warnings {
 		isSaid := func(w limits.Fault) bool { return strings.HasSuffix(text, w.Message) }
 		if text != p.warning && !slices.ContainsFunc(said, isSaid) {

@@ -34,8 +34,8 @@ func (e *edit) resolveExpiry(now time.Time) error {
 	return nil
 }
 
-// inherited returns the terms on which an edit of an override builds. For an expired override, these are the terms that
-// took its place, so that the edit does not revive the expired ones. An edit of only --expires does revive them.
+// inherited returns the settings from which an edit of an override starts. If the override has expired, these are the settings
+// that replaced it, so that the edit does not revive the expired ones. An edit of only --expires does revive them.
 func (e *edit) inherited(old *admin.Terms) admin.Terms {
 	if !old.Expired || slices.Equal(e.changes(), []string{"expires"}) {
 		return *old

@@ -90,7 +90,7 @@ func (l *fieldList) Set(s string) error {
 	return nil
 }
 
-// given returns the fields whose flags are on the command line. For a plan, --plan is its name and not a field.
+// given returns the fields whose flags are on the command line. When a plan is edited, --plan selects it and sets no field.
 func (ff *fieldFlags) given() []*limits.Field {
 	return slices.DeleteFunc(slices.Collect(limits.Fields(anyScope)), func(f *limits.Field) bool {
 		return !ff.flags.Changed(f.Flag()) || f.Name == "plan" && ff.scope == limits.InPlan
@@ -183,8 +183,8 @@ func (ff *fieldFlags) assignsPlan() bool {
 	return ff.scope == limits.InOverride && ff.flags.Changed("plan")
 }
 
-// applyTo returns a limit, a plan or an override after the edit. Selecting a kind removes the fields of all other kinds.
-// In an override, a plan and parameters replace each other.
+// applyTo returns a limit, a plan or an override after the edit. A flag that selects a kind of limit, such as --quota, removes the
+// fields of all other kinds. An override has either a plan or its own parameters, so setting one removes the other.
 func (ff *fieldFlags) applyTo(s limits.Spec) (limits.Spec, error) {
 	given := ff.given()
 	if at := slices.IndexFunc(given, ff.selectsKind); at >= 0 {

@@ -24,7 +24,7 @@ func (e *edit) putOverride(c *cobra.Command, p *adminPort, of *admin.Limit, read
 	}
 	wanted, err := specOf(&admin.Limit{Terms: base}).Amend(e.changes(), func(s limits.Spec) (limits.Spec, error) {
 		var l admin.Limit
-		text, _ := json.Marshal(s) // neither can fail, since both types have the fields of the admin API
+		text, _ := json.Marshal(s) // converts via JSON, which cannot fail: both types have the fields of the admin API
 		_ = json.Unmarshal(text, &l)
 		return e.edited(&l)
 	})

@@ -139,7 +139,7 @@ func (p *adminPort) replacePlan(c *cobra.Command, old *admin.Limit, name string,
 
 // completePlans makes shells offer the plans of the limit in the first argument for --plan.
 func completePlans(c *cobra.Command) {
-	// This fails only if the flag does not exist, or has values already.
+	// This fails only if the flag does not exist, or already has a completion function.
 	_ = c.RegisterFlagCompletionFunc("plan", func(c *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 		var l admin.Limit
 		if api, err := clientFor(c, adminapi.Admin); err == nil && len(args) == 1 {

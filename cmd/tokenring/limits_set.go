@@ -74,7 +74,7 @@ that have no effect cause a warning on stderr.`,
 	}, func(c *cobra.Command, p *adminPort, args []string) error { return e.run(c, p, args[0]) })
 	c.Flags().StringVar(&e.key, "key", "", "set the override for this `key` instead of the limit")
 	e.addTo(c)
-	_ = c.RegisterFlagCompletionFunc("colocate-with", limitNames) // fails only if the flag does not exist, or has values already
+	_ = c.RegisterFlagCompletionFunc("colocate-with", limitNames) // fails only for an unknown or already registered flag
 	completePlans(c)
 	// These flags accept more values than the same fields of a limits file, so they need their own help.
 	c.Flag("plan").Usage = "`name` of the plan to change, or with --key of the plan to assign"
@@ -220,7 +220,7 @@ func specOf(l *admin.Limit) (s limits.Spec) {
 	bare.Overrides = nil
 	bare.Bans = nil
 	bare.Grants = nil
-	text, _ := json.Marshal(bare) // neither can fail, since both types have the fields of the admin API
+	text, _ := json.Marshal(bare) // converts via JSON, which cannot fail: both types have the fields of the admin API
 	_ = json.Unmarshal(text, &s)
 	return s
 }

@@ -69,8 +69,8 @@ func suggestLimit(c *cobra.Command, p *adminPort, args []string) error {
 	return &exitError{code: exitIncomplete}
 }
 
-// allPeaks returns the peaks per second, minute and hour, and per the limit's own period. That period replaces a unit of
-// the same length, and takes over its candidates.
+// allPeaks returns the peak traffic per second, minute and hour, and per the limit's own period. If that period is one of the
+// three, its entry replaces that unit's entry, and has the suggested limits (candidates) of both.
 func allPeaks(s *adminapi.Suggestion) []adminapi.Peaks {
 	if s.Period == nil {
 		return s.Peaks

@@ -47,8 +47,8 @@ func (p *adminPort) trialAdvice(c *cobra.Command, name string, example *adminapi
 	return advice, nil
 }
 
-// trialOf returns a limit in shadow mode, without a name, that counts and shows the same keys as the original. It has the
-// parameters of the example, or with nil those of the original.
+// trialOf returns an unnamed limit in shadow mode (counted but not enforced) that identifies and hashes keys as the original does.
+// It has the parameters of example, or those of the original if example is nil.
 func trialOf(original *admin.Limit, example *adminapi.Candidate) *admin.Limit {
 	trial := &admin.Limit{Terms: original.Terms, Identify: original.Identify, Secret: original.Secret, Shadow: true}
 	switch {

@@ -76,7 +76,7 @@ func countUnprotected(ctx context.Context, p *adminPort, r *admin.RingView) (map
 			counts[n.ID] = n.WithoutZoneCopy
 		}
 	}
-	counts[r.Node] = 0 // the overview may be seconds older than the ring
+	counts[r.Node] = 0 // recount the queried node from r, since the cached overview may be seconds older
 	for _, partition := range r.Partitions {
 		if partition.WithoutZoneCopy {
 			counts[r.Node]++
@@ -163,7 +163,7 @@ func distribution(placed, holds map[string]int, zones map[string]string, unprote
 	var zoneCells, counts []any
 	add := func(name, id string) {
 		t.row(name, placed[id], holds[id])
-		var count any = "" // a node without a zone does not count unprotected partitions
+		var count any = "" // partitions without a replica in another zone; blank for a node without a zone
 		if n, known := unprotected[id]; zones[id] != "" && known {
 			count = n
 		} else if zones[id] != "" {

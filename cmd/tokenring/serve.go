@@ -65,7 +65,7 @@ const referenceName = "ratelimit"
 func newReference() *cobra.Command {
 	return &cobra.Command{
 		Use: referenceName,
-		// Compose files have this path as the command of the container, which becomes an argument here.
+		// Compose files for envoyproxy/ratelimit have the command /bin/ratelimit, which Docker passes to tokenring as an argument.
 		Aliases: []string{"/bin/" + referenceName},
 		Short:   "Run one node as a replacement for envoyproxy/ratelimit",
 		Long: `Run one node as a drop-in replacement for envoyproxy/ratelimit, the reference

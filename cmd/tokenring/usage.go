@@ -69,7 +69,7 @@ there is one. JSON has the exact keys.`,
 		defer end()
 		e := export{port: p, limit: only.limit, key: only.key, period: period, wide: wide, start: start, progress: progressOn(c.ErrOrStderr())}
 		if c.Flags().Changed("above") {
-			e.above, e.wide = &above, wide || p.format != formatCSV // a table without the quota would not say how near a key is
+			e.above, e.wide = &above, wide || p.format != formatCSV // add the quota column, to show how near each key is to it
 		}
 		return e.run(c.Context(), c.OutOrStdout(), c.ErrOrStderr())
 	}, formatCSV)
@@ -91,12 +91,12 @@ type export struct {
 	start         billingStart
 	progress      progressLine
 
-	page      admin.UsagePage // the latest; its rows are reused
+	page      admin.UsagePage // the page that was fetched last; the next fetch reuses its rows
 	keys      int             // number of rows printed
 	gaps      []usage.Gap
 	intervals []admin.UsageInterval
 
-	countedSince  time.Time // the latest that any page had
+	countedSince  time.Time // when the cluster's usage records begin; the latest time if pages differ
 	partlyCounted bool
 }
 
@@ -156,7 +156,7 @@ func (e *export) fetch(ctx context.Context, cursor string) error {
 	if e.page.CountedSince.After(e.countedSince) {
 		e.countedSince, e.partlyCounted = e.page.CountedSince, e.page.PartlyCounted
 	}
-	for _, g := range e.page.Gaps { // each page repeats the gaps, perhaps with a later end
+	for _, g := range e.page.Gaps { // each page repeats the time spans with missing usage; keep the copy that ends last
 		e.intervals = append(slices.DeleteFunc(e.intervals, func(known admin.UsageInterval) bool {
 			hasSameCause := known.ID == g.ID && known.Reason == g.Reason && known.Node == g.Node
 			isSameGap := hasSameCause && known.Accepted == g.Accepted && known.From.Equal(g.From)
@@ -178,7 +178,8 @@ func (e *export) printGaps(w io.Writer) {
 		remark := ""
 		if g.Accepted {
 			remark = ", accepted: " + printable(g.AcceptedFor)
-		} else if g.ID != "" && g.Reason.Acceptable() { // tokenring gaps does not list the gap unless the quota is billed
+		} else if g.ID != "" && g.Reason.Acceptable() {
+			// Print the id that is needed to accept the gap: "tokenring gaps" lists it only for quotas that are used for billing.
 			remark = ", id " + printable(g.ID)
 		}
 		fmt.Fprintln(w, "gap: "+describeGap(g)+remark)

@@ -39,7 +39,7 @@ func (e *export) noRows() string {
 	switch {
 	case e.above != nil:
 		return nobody + strings.TrimSuffix(*e.above, "%") + "% of its quota of " + e.limit + ".\n"
-	case e.period == admin.PreviousPeriod: // with per-key billing days, the usage of some keys may have expired
+	case e.period == admin.PreviousPeriod: // say "is kept": with per-key billing days, some usage may have expired
 		return "No usage of " + e.limit + whose + " is kept from the previous period.\n"
 	}
 	return nobody + e.limit + " in the current period.\n"
@@ -66,7 +66,8 @@ func (usageJSON) end(b []byte, empty bool, status *admin.UsageStatus) []byte {
 
 type usageCSV struct{ wide, toTerminal bool }
 
-// text appends a field. CSV has no escapes, and a program needs the exact key, so only a terminal gets control characters quoted.
+// text appends a CSV field. It escapes control characters only for a terminal: CSV has no escape syntax, and a program that reads
+// the output needs the exact key.
 func (f usageCSV) text(b []byte, text string) []byte {
 	if f.toTerminal && strings.ContainsFunc(text, controlsTerminal) {
 		text = printable(text)
@@ -114,7 +115,8 @@ func (f usageCSV) end(b []byte, empty bool, _ *admin.UsageStatus) []byte {
 	return b
 }
 
-// cellBreaks are where a cell ends for a spreadsheet that does not split at commas. It then ignores the quotes of a field.
+// cellBreaks are the characters that end a cell in a spreadsheet whose separator is not the comma. Such a spreadsheet splits there
+// even inside a quoted field, so the text after one could run as a formula.
 const cellBreaks = ";\t\r\n"
 
 // appendCSVText appends a field that a spreadsheet neither evaluates nor changes. Unlike encoding/csv, it also quotes the separators
@@ -151,8 +153,8 @@ func guardCells(text string) string {
 }
 
 // needsGuard reports whether a cell needs a leading apostrophe to stay text in a spreadsheet. A cell that begins with an
-// apostrophe gets another, so that readers can always remove one. An empty cell gets one, since it could otherwise begin
-// with whatever follows.
+// apostrophe gets another, so that readers can always remove one. An empty cell gets one, since a spreadsheet with another
+// separator could take the characters after it for the start of the cell.
 func needsGuard(cell string) bool {
 	if cell == "" || cell[0] == '\'' {
 		return true
@@ -182,7 +184,7 @@ func staysText(cell string) bool {
 		words++
 		plain = plain || !isOfDate(word)
 	}
-	// A single word behind a number may be an exponent, a currency or a month in any language.
+	// A number with a single word may be converted: the word could be an exponent, a currency or a month in any language.
 	return plain && (words > 1 || unicode.IsLetter(first))
 }
 

@@ -79,7 +79,7 @@ func formatOf(data []byte) (ofLimits, ofEnvoy int) {
 		}
 	}
 	root, err := input.Document(data)
-	if err != nil { // a file for Envoy may have several documents
+	if err != nil { // not a single YAML document, which is valid for Envoy rules, so search the raw text
 		text, _ := input.Text(data)
 		for _, at := range formatField.FindAllSubmatchIndex(text, -1) {
 			note(string(text[at[2]:at[3]]), 1+bytes.Count(text[:at[2]], []byte("\n")))

@@ -27,7 +27,8 @@ func isSettingsFile(data []byte) bool {
 		if name == "limits" && value.ShortTag() != "!!str" {
 			return false
 		}
-		found = found || daemon.IsSetting(strings.ReplaceAll(name, "_", "-")) // so that "_" for "-" gets the settings parser's hint
+		// A misspelling such as log_level counts too, so that the settings parser gets the file and suggests log-level.
+		found = found || daemon.IsSetting(strings.ReplaceAll(name, "_", "-"))
 	}
 	return found
 }

@@ -46,7 +46,7 @@ var pseudo = regexp.MustCompile(`[0-9]{14}-([0-9a-f]{12})(\+dirty)?$`)
 func versionOf(linked string, info *debug.BuildInfo) (version, commit string) {
 	version, development := cmp.Or(linked, info.Main.Version), strings.TrimSpace(developmentVersion)
 	if found := pseudo.FindStringSubmatch(version); found != nil {
-		version, commit = development, found[1] // go install records nothing else of the repository
+		version, commit = development, found[1] // after go install, only the pseudo-version has the commit
 	} else if version == "" || version == "(devel)" {
 		version = development
 	}
