@@ -14,7 +14,7 @@ import (
 	"github.com/tokenring/tokenring/transport/request"
 )
 
-// A billingBook knows which limits have billed usage, and lists resets in their reports.
+// A billingBook knows which quotas are used for billing. It records resets of their keys, so that usage reports show the loss.
 type billingBook interface {
 	Protects() bool // the node runs with --protect-usage
 	IsBilled(limit string) bool
@@ -32,8 +32,8 @@ const (
 
 type lossPolicyKey struct{}
 
-// confirmHeader makes a node without --protect-usage refuse a loss too, so that the CLI can ask its user first. Only such
-// a node repeats it in the response. It is no query parameter, since released nodes reject unknown ones.
+// confirmHeader makes even a node without --protect-usage refuse a request that would erase billed usage, so that the CLI can ask
+// its user first. Only such a node echoes it. It is a header, since older nodes reject unknown query parameters.
 const confirmHeader = "X-RateLimit-Confirm-Discard"
 
 // withLossPolicy wraps a route that can lose billed usage. The route calls lossPolicyOf, and does not see the query
@@ -100,8 +100,9 @@ func isBilledUsage(err error) bool {
 	return ok
 }
 
-// guardResets must precede applyResets. If checks may erase billed usage, it refuses them or records the gap. If they
-// would erase none, it replaces them with operations that cannot, since a check may arrive before they do.
+// guardResets protects billed usage from the resets in checks, and must precede applyResets. If they may erase some, it refuses
+// them, or records a gap (a time span with missing usage) for the usage reports. If the keys are unused, it replaces the resets
+// with peeks or unlocks, since a reset would erase any usage that a client adds in the meantime.
 func (h keyHandler) guardResets(r *http.Request, checks []node.Check, total *resetTotals) (replaced bool, err error) {
 	limit := r.PathValue("limit")
 	resetsBilled := total.op == bucket.OpReset && h.billing != nil && h.billing.IsBilled(limit)
@@ -140,7 +141,8 @@ func mayHaveBilledUsage(a node.Answer) bool {
 	return !isConfirmed || a.Used > 0
 }
 
-// endResetGap extends the gap of guardResets over the checks that were counted, and erased, since it was recorded.
+// endResetGap runs after the resets. It extends the time span of missing usage that guardResets has recorded up to now, since the
+// resets have also erased what was counted in between.
 func (h keyHandler) endResetGap(r *http.Request, total *resetTotals) {
 	if total.hasGap && total.Keys > 0 {
 		total.gapError = h.billing.RecordReset(r.PathValue("limit"), h.author(r))

@@ -254,7 +254,7 @@ func (h keyHandler) requireUpgraded(feature string) error {
 // resetTotals sums up what the resets or unlocks of one request have changed.
 type resetTotals struct {
 	Keys     int   `json:"count"`              // how many keys had usage, a lockout or a pause
-	Unlocked int   `json:"unlocked"`           // how many keys had a lockout or a pause; released CLIs know no other count
+	Unlocked int   `json:"unlocked"`           // how many keys had a lockout or a pause; includes pauses, since older CLIs ignore Unpaused
 	Unpaused int   `json:"unpaused,omitempty"` // how many of those had a pause
 	Erased   int64 `json:"erased"`             // erased usage in tokens, hits or slots; only quotas report it for a key that is locked out or paused
 	Billed   bool  `json:"billed,omitempty"`   // usage was erased from a quota that is used for billing (keep_usage), so its report lacks it
@@ -264,11 +264,11 @@ type resetTotals struct {
 	op              bucket.Op // what was requested, even if guardResets has replaced it
 	audited, failed int       // how many operations were run, and how many of those failed
 
-	hasGap   bool  // usage reports list the reset
-	gapError error // why that is not saved
+	hasGap   bool  // the reset was recorded, so that usage reports show that usage is missing
+	gapError error // why that record could not be saved to disk, or nil
 
-	cleared   []string // the limits in which clearQueues has reset a bucket
-	uncleared int      // for how many keys an owner has not confirmed that
+	cleared   []string // the limits in which an unlock has also cleared reserved tokens: see clearQueues
+	uncleared int      // how many keys may still have reserved tokens, since an owner did not confirm the clearing
 }
 
 // maxAudited is how many keys of one request get a line in the audit log.
@@ -312,7 +312,8 @@ func (h keyHandler) applyResets(r *http.Request, checks []node.Check, total *res
 // add counts one reset or unlock, given the states of its bucket before and after.
 func (t *resetTotals) add(before, after *node.Answer) {
 	erased := max(before.Used-after.Used, 0)
-	wasRefilled := before.Period == 0 && (t.op == bucket.OpReset || after.HasLockout) // without a lockout, an unlock keeps the usage
+	// Outside quotas, a reset refills the bucket. An unlock does so only if the limit has a lockout.
+	wasRefilled := before.Period == 0 && (t.op == bucket.OpReset || after.HasLockout)
 	if wasRefilled && before.LockedFor == 0 && !before.Degraded {
 		erased = max(before.Burst-before.Remaining, 0)
 	}
@@ -385,9 +386,10 @@ func (h keyHandler) resetOrUnlockAll(w http.ResponseWriter, r *http.Request, cos
 		return
 	}
 	total := resetTotals{op: bucket.OpOf(cost, false, bucket.LeaseID{})}
-	var unlocks []node.Check // of keys without billed usage; they come last, so that a refusal changes nothing
+	// Keys without billed usage are unlocked instead of reset. That is done last, so that a refused request changes nothing.
+	var unlocks []node.Check
 	err = h.lister.Keys(r.Context(), limit, only, func(keys []string) error {
-		// After an edit of colocate_with, a key is also listed for its former bucket. Twice in one batch, it would count twice.
+		// Remove duplicates, which would count twice. After an edit of colocate_with, a key is listed for its old and new bucket.
 		slices.Sort(keys)
 		for some := range slices.Chunk(slices.Compact(keys), resetBatchSize) {
 			checks := make([]node.Check, len(some))
@@ -415,7 +417,7 @@ func (h keyHandler) resetOrUnlockAll(w http.ResponseWriter, r *http.Request, cos
 	h.endResetGap(r, &total)
 	failed := func(m members.Member) bool { return !m.Self && (m.State == members.Dead || !h.peers.Connected(m.Boot)) }
 	if errors.Is(err, usage.ErrLost) && !slices.ContainsFunc(h.cluster.View(), failed) {
-		err = nil // keys were lost with a failed node, but no node is down that could bring them back
+		err = nil // the unlisted keys were lost in a node failure, and no node is down that could return with them
 	}
 	if err == nil && total.failed > 0 {
 		err = fmt.Errorf("the owners of %d keys did not respond", total.failed)

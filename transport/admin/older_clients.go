@@ -69,7 +69,8 @@ func senderOfSet(r *http.Request, body []byte) sender {
 		return sender{unknown: allFields(), isYAML: true}
 	}
 	s := namedSender(r)
-	if r.UserAgent() == "tokenring" && rejectPreconditions(r) == nil { // v0.3.0: later CLIs send If-Match or If-None-Match
+	if r.UserAgent() == "tokenring" && rejectPreconditions(r) == nil {
+		// An edit without If-Match or If-None-Match is from the CLI of v0.3.0, since later ones send one of them.
 		s.unknown = append(s.unknown, "notify_at")
 	}
 	return s

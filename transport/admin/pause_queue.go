@@ -13,10 +13,11 @@ import (
 	"github.com/tokenring/tokenring/node/limits"
 )
 
-// A caller that waits for a paused rate reserves a start after the pause, and later checks queue behind it. Ending the
-// pause alone would then leave the key blocked until the old end, so an unlock also resets the buckets with such a queue.
+// While a key of a rate limit is paused, waiting callers reserve tokens for after the pause, and later checks queue behind them.
+// Those reservations would keep the key blocked if the pause ended early, so an unlock also resets buckets with such a queue.
 
-// queueRounding is by how much a queue may seem to end before a pause that it reaches. The two are kept by different clocks.
+// queueRounding is the tolerance for comparing the end of a bucket's reservations with the end of its pause. The two are measured
+// by different clocks.
 const queueRounding = 5 * time.Millisecond
 
 const (
@@ -24,12 +25,13 @@ const (
 	unclearedAdvice = "A pause has ended, but its reservations may remain: if the key stays blocked, reset it in this limit and the colocated rates"
 )
 
-// hasQueue reports whether a peek shows a rate whose tokens are reserved ahead.
+// hasQueue reports whether a is the state of a rate limit's bucket in which waiting callers have reserved future tokens.
 func hasQueue(set *limits.Set, a *node.Answer) bool {
 	if a.Kind != node.Rate || a.Burst <= 0 || a.LockedFor > 0 && !a.Paused {
 		return false
 	}
-	// A pause alone looks like a queue that ends one token before it.
+	// Even without waiting callers, a paused bucket looks reserved until one token's refill time before the pause ends. A
+	// threshold of half that time tells this from a real reservation.
 	halfToken := a.FillTime / time.Duration(a.Burst) / 2
 	unpaused := *a
 	unpaused.Paused, unpaused.LockedFor = false, 0
@@ -41,14 +43,16 @@ func queuesBehindPause(set *limits.Set, a *node.Answer) bool {
 	return a.Paused && hasQueue(set, a) && a.ResetAfter-a.FillTime >= a.LockedFor-queueRounding
 }
 
-// staysReserved reports whether a bucket is still reserved up to the end of a pause that has been lifted. It catches what
-// queuesBehindPause misses: one reservation of a fast rate can be shorter than the difference between the two clocks.
+// staysReserved reports whether, after an unlock, a bucket's tokens are still reserved up to the former end of its pause.
+// queuesBehindPause can miss that: at a high rate, one reservation is shorter than the skew between the clocks that time pauses
+// and reservations.
 func staysReserved(set *limits.Set, after *node.Answer, pauseEnd time.Time) bool {
 	return hasQueue(set, after) && reservedFor(set, after) >= time.Until(pauseEnd)-queueRounding
 }
 
-// clearQueues follows an unlock that has ended a pause with a queue. It resets that bucket, and those of the colocated
-// rates whose reservations reach to pauseEnd. before is the bucket before the unlock. It returns the bucket after the reset.
+// clearQueues drops the reservations that remain after an unlock has ended a pause. It resets the unlocked bucket, and the key's
+// buckets in rate limits that are linked to it by colocate_with and reserved up to pauseEnd. before is the bucket's state before
+// the unlock. It returns the state after the reset.
 func (h keyHandler) clearQueues(r *http.Request, unlock node.Check, before *node.Answer, pauseEnd time.Time, total *resetTotals) node.Answer {
 	ctx, set := context.WithoutCancel(r.Context()), h.limits.Set()
 	reset := unlock
@@ -62,8 +66,9 @@ func (h keyHandler) clearQueues(r *http.Request, unlock node.Check, before *node
 	}
 	resets, befores, confirmed := []node.Check{reset}, []node.Answer{*before}, true
 	for i, a := range h.peek(ctx, others) {
-		// A rate that has waited for another is charged as of the start, when it would be full. So its debt may end up
-		// to one fill time before that start, and only the time until it is full shows how far the reservation reaches.
+		// A check of several limits that waits for the paused one charges this bucket as of the end of the wait. The bucket would
+		// be full by then, so it may have tokens again up to one FillTime earlier. Only ResetAfter, the time until it is full,
+		// shows how far the reservation reaches.
 		reaches := a.ResetAfter >= time.Until(pauseEnd)-queueRounding
 		switch {
 		case a.Err != nil || a.Degraded:
