@@ -9,12 +9,13 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// This file says which changes of a limit lose its billed usage. protection.go refuses them.
+// This file detects the changes of a limit that lose billed usage: what keys have used of a quota with keep_usage.
+// protection.go refuses such changes.
 
 // Billing has the settings of a limit on which its recorded usage depends. It can be compared with ==, and is zero for
 // a limit that is deleted or is no quota.
 type Billing struct {
-	Quota        bucket.Limit // a quota of one token, with the limit's period, time zone and keep_usage
+	Quota        bucket.Limit // the limit's period, time zone and keep_usage; the size is always 1, so that == ignores it
 	Secret       bool
 	ColocateWith string
 }
@@ -33,14 +34,14 @@ func (t *Terms) Billing() Billing {
 	return Billing{withBilling(quota, bucket.Billing{Keep: keep}), t.Secret, t.colocateWith()}
 }
 
-// Keep returns keep_usage, or 0 if the limit is not billed.
+// Keep returns how long the usage of a finished period stays readable (keep_usage), or 0 if the limit does not set that.
 func (b Billing) Keep() time.Duration { return b.Quota.Billing().Keep }
 
 // unit returns the length or the name of a quota's period, without its time zone.
 func (b Billing) unit() string { return strings.Fields(b.Quota.Kind())[1] }
 
-// Conflict returns the first field in which next may lose usage that was counted under b, or "" if there is none:
-// "quota" for another kind or period, "secret", "colocate_with", "keep_usage" or "timezone".
+// Conflict returns the first field whose change from b to next may lose recorded usage, or "" if there is none. The
+// result is "quota" (for another kind of limit or period), "secret", "colocate_with", "keep_usage" or "timezone".
 func (b Billing) Conflict(next Billing) (field string) { return cmp.Or(b.conflicts(next)...) }
 
 func (b Billing) conflicts(next Billing) (fields []string) {
@@ -64,8 +65,8 @@ func (b Billing) conflicts(next Billing) (fields []string) {
 	return fields
 }
 
-// EndsPeriodOf reports whether an edit from before to t at a given time ends the current period of some key, because
-// the new time zone is already in the next period.
+// EndsPeriodOf reports whether changing a quota from before to t, at the given time, ends some key's current period
+// early. That happens if the time zone changes to one in which the next period has already begun.
 func (t *Terms) EndsPeriodOf(before *Terms, at time.Time) bool {
 	return new(t.fields()).endsPeriodOf(new(before.fields()), at)
 }
@@ -73,12 +74,12 @@ func (t *Terms) EndsPeriodOf(before *Terms, at time.Time) bool {
 // A BilledUsageError says that a definition of a limit is refused, because it would lose billed usage.
 type BilledUsageError struct {
 	Limit string
-	// Field is a result of [Billing.Conflict], or "name" if the limit would be deleted.
+	// Field is the setting whose change would lose the usage (see [Billing.Conflict]), or "name" if the limit would be deleted.
 	Field string
 	// Problem says what the change would do, and what is expected instead.
 	Problem string
 	inFile  bool
-	others  []*BilledUsageError // of the same command or file, which --discard-usage would override too
+	others  []*BilledUsageError // further refusals of the same command or file; --discard-usage would discard their usage too
 }
 
 func (e *BilledUsageError) Error() string {
@@ -96,7 +97,7 @@ func (e *BilledUsageError) Error() string {
 	return text.String() + "To give that usage up, export both periods with tokenring usage, and " + way
 }
 
-// billingConflict returns an error if the definition next would lose usage that was billed under the terms billed.
+// billingConflict returns an error if changing a limit to next would lose the usage counted under its earlier definition, billed.
 func billingConflict(billed *Terms, next *Entry) *BilledUsageError {
 	fields := billed.Billing().conflicts(next.Billing())
 	if len(fields) == 0 {

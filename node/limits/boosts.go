@@ -110,8 +110,8 @@ func (l *limit) boostFor(key string, now int64) (from *layer, rule *Rule, change
 	return from, rule, changed
 }
 
-// boosted returns the rule of a key with its boost (temporary override) applied. below is the key's rule without
-// boosts. If a boost has ended, the result is below with the time of that end in Since.
+// boosted returns the rule of a key with its boost (temporary override) applied. below is the key's rule without boosts. If a
+// boost has ended, the result is a copy of that rule, with Since (the time of its last change) set to the boost's end.
 func (l *limit) boosted(below *Rule, key string, now int64) Rule {
 	r := *below
 	_, own, changed := l.boostFor(key, now)
@@ -217,7 +217,7 @@ func (l *limit) boostEdits(e, below, inFile *Entry, now time.Time) (edits []Entr
 	return append(edits, l.layerEdit(id, x, false, l.retentionOf(last)))
 }
 
-// splitIfAny is Terms.split for an entry that may be nil.
+// splitIfAny returns the temporary and the permanent part of an override (see Terms.split), or two nils if e is nil.
 func (e *Entry) splitIfAny(now time.Time) (temporary, permanent *Terms) {
 	if e == nil {
 		return nil, nil
@@ -274,9 +274,9 @@ func stackBoosts(added Terms, existing []Terms) []Terms {
 	return all
 }
 
-// overrideBelow returns the edit that stores the override which applies after the temporary override e expires. That is
-// wanted if it is not nil, or else the file's override inFile if it is permanent and still valid. Otherwise the edit
-// deletes the override.
+// overrideBelow returns the edit that stores the override which applies after the temporary override e expires. It uses
+// the argument wanted if that is not nil, or else the limits file's override (inFile) if that is permanent and still
+// valid. With neither, the edit deletes the override.
 func (l *limit) overrideBelow(e *Entry, wanted *Terms, inFile *Entry) Entry {
 	switch {
 	case wanted != nil:
@@ -292,8 +292,8 @@ func (l *limit) accepts(e *Entry) bool {
 	return e != nil && e.fits(&l.entry.Terms) && l.catalog.checkOverride(&e.Terms, &l.entry.Terms) == nil
 }
 
-// retentionOf returns how long the temporary override t must be kept after it has expired. Buckets need its expiry time
-// to refill correctly until they are full again.
+// retentionOf returns how long the temporary override t must be kept after it has expired. A bucket refills at the override's rate
+// up to the expiry, and at the normal rate afterwards. So the expiry time must stay known until an idle bucket would be full.
 func (l *limit) retentionOf(t *Terms) time.Duration {
 	const longest = 31 * 24 * time.Hour
 	if l == nil || l.rule == nil {

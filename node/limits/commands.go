@@ -55,8 +55,8 @@ func (r *Registry) PutOverride(by string, id ID, body []byte) error {
 	})
 }
 
-// putOverride implements PutOverride and PatchOverride. The function body runs under the lock, so it can depend on the
-// current limits. It returns the YAML of the override, or nil if it has put the edits into p.entries itself.
+// putOverride implements PutOverride and PatchOverride. Its callback, body, runs under the lock, so it can depend on the
+// current limits. The callback returns the YAML of the override, or nil if it has put the edits into p.entries itself.
 func (r *Registry) putOverride(by string, id ID, body func(p *parser, current *Set) (root *yaml.Node, err error)) error {
 	if !ValidKey(id.Key) {
 		return fmt.Errorf("%s is not a key: expected 1 to %d bytes of UTF-8", quote(id.Key), bucket.MaxKeyBytes)
@@ -197,7 +197,7 @@ func (r *Registry) If(precondition func(*Set) error) *Registry {
 }
 
 // command runs an operator's edit while it holds the cluster-wide lock for scope (see RegistryConfig.Turn). It first
-// merges the latest edits of that scope from other nodes, so that the callback entries sees current data.
+// merges the latest edits of that scope from other nodes, so that the callback computes its entries from current data.
 func (r *Registry) command(by string, scope ID, entries func(current *Set) ([]Entry, error)) error {
 	if l := r.Set().limits[scope.Limit]; l != nil && scope.Key != "" {
 		scope.Key = l.layerKey(scope.Key)
@@ -304,7 +304,7 @@ func deletions(current *Set, id ID) []Entry {
 	return entries
 }
 
-// deletionsOfMissing returns the edits that delete each entry of from that the set to lacks.
+// deletionsOfMissing returns a deletion for each entry that is in the sequence `from` but not in the set `to`.
 func deletionsOfMissing(from iter.Seq[*Entry], to, current *Set) []Entry {
 	var entries []Entry
 	find := to.aliasFinder()
@@ -323,7 +323,7 @@ func deletionsOfMissing(from iter.Seq[*Entry], to, current *Set) []Entry {
 func editsToApply(wanted, current *Set, prune bool) (entries []Entry) {
 	for e := range wanted.allStored() {
 		old, is := current.Find(e.ID), e.unexpired(current.Now())
-		isWanted := e.Origin != FromNobody || prune // only prune resets the limit named default if the file lacks it
+		isWanted := e.Origin != FromNobody || prune // FromNobody marks the built-in default limit, which only prune restores
 		switch {
 		case current.isRefused(e.ID) && isWanted:
 			entries = append(entries, *e)

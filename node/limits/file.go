@@ -55,8 +55,8 @@ type parser struct {
 	lines       map[string]int // line of each limit by its name
 	colocated   []colocatedLimit
 	warnings    []Fault
-	isJSON      bool // JSON is probably generated, so 20.000 means 20; in YAML a person might mean 20000
-	fromCommand bool // the text is from the admin API: Registry.warnOfCredentials, not the parser, advises `secret: true`
+	isJSON      bool // generated JSON may write 20 as 20.000; in YAML that is ambiguous, since a person might mean 20000
+	fromCommand bool // set for admin API input; the parser then leaves the advice to use `secret: true` to the Registry
 
 	catalogTerms Terms // the limit whose plans and billing settings are cached in catalog; see catalogOf
 	catalog      *catalog
@@ -265,8 +265,8 @@ func (p *parser) warn(n *yaml.Node, path, warning string) {
 	p.warnings = append(p.warnings, Fault{n.Line, strings.TrimPrefix(path, "."), warning})
 }
 
-// spec reads the fields that fieldTable defines. ok is false if a value has the wrong type. Fields with a Field.store,
-// such as on_failure, do not affect ok, since the remaining validation does not depend on them.
+// spec reads the settings of a limit or an override. ok is false if a value has the wrong type and validation cannot
+// continue. Fields with a Field.store, such as on_failure, do not affect ok, since no other validation depends on them.
 func (p *parser) spec(f fields, path string) (s Spec, ok bool) {
 	ok = true
 	for field := range Fields(InLimit | InOverride) {
@@ -559,9 +559,9 @@ type walker struct {
 // a long list in each of many limits.
 func (w *walker) setNodeLimit(bytes int) { w.left = 100_000 + bytes/2 }
 
-// spend counts amount nodes against the limit of setNodeLimit, and reports whether parsing may continue. The first time
-// that it may not, spend records a fault at n. It also stops after maxFaults faults, since each takes a hundred times
-// the memory of the input that caused it.
+// spend deducts amount from the budget of YAML nodes (see setNodeLimit), and reports whether parsing may continue. The
+// first time that it may not, spend records a fault at n. It also stops after maxFaults faults, since each takes a
+// hundred times the memory of the input that caused it.
 func (w *walker) spend(n *yaml.Node, amount int) bool {
 	if w.left < 0 {
 		return false

@@ -42,7 +42,8 @@ func (l *limit) trackLastWithBuckets(e *Entry) {
 	}
 }
 
-// withHidden returns a copy of the set that also knows the given earlier definitions of limits, for use by Set.Hidden.
+// withHidden returns a copy of the set that also knows the given entries: the definitions that limits had before they
+// were blocked or made unlimited. Set.Hidden returns them.
 func (s *Set) withHidden(entries []Entry) *Set {
 	if len(entries) == 0 {
 		return s
@@ -58,8 +59,8 @@ func (s *Set) withHidden(entries []Entry) *Set {
 	return &next
 }
 
-// hiddenBy returns the last definition with buckets of each limit in edits that is now blocked or unlimited. They are
-// sent along with the edits.
+// hiddenBy returns, for each limit in edits that now denies or allows everything, the definition that it had before.
+// These are sent along with the edits, so that other nodes can still apply refunds and releases to the old buckets.
 func (s *Set) hiddenBy(edits []Entry) (all []Entry) {
 	for i := range edits {
 		if edits[i].Key != "" {

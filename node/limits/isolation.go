@@ -37,9 +37,9 @@ func (r *Registry) Isolated() bool { return r.config.Isolated != nil && r.config
 // provisionalVersion returns the version for an edit on a node that has yet to reach its cluster. It is low enough to
 // lose to the cluster's edits. now is the Unix time in microseconds. The caller holds the lock.
 func (r *Registry) provisionalVersion(now int64) uint64 {
-	// The cluster may have kept edits with such low versions from an earlier start of a node, and those must win too.
-	// So floor decreases as time passes, by enough for about a thousand edits per second. It is below every clock-based
-	// version since 1988.
+	// The cluster may have kept edits from a node that was isolated earlier, and those must win over this one too. So the
+	// base version (floor) decreases as time passes, by enough for about a thousand edits per second. Ordinary versions
+	// are timestamps, and floor is below any since 1988.
 	floor := uint64(maxVersion/2-now) / 8
 	// Adding at least 2 leaves a free version for the entry that may revert the previous edit. The hash gives
 	// concurrent edits on different nodes different versions.

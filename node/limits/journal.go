@@ -179,8 +179,8 @@ func (r *Registry) Save() error {
 	return r.saveErr
 }
 
-// FileRecords returns the most recently accepted limits file as records for [FromRecords]. saved reports whether that
-// file was itself restored from records.
+// FileRecords returns the most recently accepted limits file as records for [FromRecords]. saved is true if this node
+// runs on a stored copy instead of a file that it has read itself, so that a newer file may exist.
 func (r *Registry) FileRecords() (records [][]byte, saved bool) {
 	r.mu.Lock()
 	file := r.file

@@ -8,7 +8,7 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// This file protects billed usage from edits (I18), in two steps:
+// This file protects billed usage (what keys have used of a quota with keep_usage) from edits (invariant I18), in two steps:
 //
 //   - A command or a limits file that conflicts with billed usage is refused, and changes nothing.
 //   - A conflicting definition can still arrive, from a node that did not know of the usage. It is stored and replicated
@@ -16,25 +16,26 @@ import (
 //
 // A pin is not an edit. So it cannot race with a command that discards the usage, and older releases see nothing of it.
 
-// BilledUsage knows which limits have billed usage. Only Refresh and Publish are called without the registry's lock.
+// BilledUsage knows which limits have billed usage: quota usage that keep_usage retains for invoices. The registry holds
+// its lock while it calls any method other than Refresh and Publish.
 type BilledUsage interface {
-	// Billed returns, by limit name, the definitions under which usage is billed. The map is never modified.
+	// Billed returns, for each limit with billed usage, the definition under which that was counted. The map is never modified.
 	Billed() map[string]Terms
-	// Refresh waits for usage that other nodes have just counted.
+	// Refresh waits until Billed also reflects the usage that other nodes have just counted.
 	Refresh()
-	// Resume receives the limits of the last run, to which the restored buckets belong.
+	// Resume is called at startup with the limits of the node's previous run, under which the buckets on disk were counted.
 	Resume(*Set)
-	// Discard gives up the usage that conflicts with a definition, and reports whether there was any.
+	// Discard stops protecting the usage that the new definition next would lose, and reports whether there was any.
 	Discard(next *Entry, by string) bool
 	// Publish saves what Discard has done, and sends it to the other nodes.
 	Publish() error
 }
 
-// usagePolicy says how the edits through one view of a Registry treat billed usage.
+// usagePolicy says whether an edit that would lose billed usage is refused (protects), or discards that usage on purpose.
 type usagePolicy struct {
 	protects    bool
-	onDiscard   func(limit string) // nil unless conflicting usage is discarded
-	assumesUsed bool               // each quota with keep_usage counts as used: see withCurrentUsage
+	onDiscard   func(limit string) // if set, such an edit proceeds, and this is called with each limit that loses usage
+	assumesUsed bool               // treat each quota with keep_usage as having usage, without a lookup: see withCurrentUsage
 }
 
 func (p usagePolicy) isGuarded() bool { return p.protects || p.onDiscard != nil }
@@ -47,16 +48,16 @@ func (r *Registry) Protecting() *Registry {
 	return &view
 }
 
-// Discarding returns a view of the registry whose commands give up the billed usage that they conflict with. Reports
-// list that as an accepted gap. observe is called for each such limit, under the registry's lock.
+// Discarding returns a view of the registry whose commands proceed even if they lose billed usage. Usage reports list the
+// loss as a gap that an operator has accepted. observe is called for each limit that loses usage, under the registry's lock.
 func (r *Registry) Discarding(observe func(limit string)) *Registry {
 	view := *r
 	view.usage = usagePolicy{onDiscard: observe}
 	return &view
 }
 
-// withCurrentUsage runs an edit. If its result depends on whether a quota has usage, that is first looked up in the
-// cluster, which must happen without the lock.
+// withCurrentUsage runs an edit, at first assuming that every quota with keep_usage has usage. If the edit is refused for
+// that reason, it fetches the real usage from the cluster and runs the edit again. The caller must not hold the lock.
 func (r *Registry) withCurrentUsage(edit func(*Registry) error) error {
 	if r.config.Usage == nil || !r.usage.isGuarded() {
 		return edit(r)
@@ -71,7 +72,7 @@ func (r *Registry) withCurrentUsage(edit func(*Registry) error) error {
 	return edit(r)
 }
 
-// checkBilledUsage returns an error if an edit would lose billed usage that has to stay. The caller holds the lock.
+// checkBilledUsage returns an error if an edit would lose billed usage that is protected. The caller holds the lock.
 func (r *Registry) checkBilledUsage(proposed []Entry, origin string) error {
 	var all []*BilledUsageError
 	for i := range proposed {
@@ -98,7 +99,8 @@ func joinRefusals(all []*BilledUsageError, inFile bool) error {
 	return &first
 }
 
-// refusal returns why the definitions of the limits that includes selects are refused, or nil.
+// refusal returns an error that lists the limits whose newest definition is refused because it would lose billed usage,
+// or nil. It considers only the names for which includes returns true.
 func (s *Set) refusal(includes func(name string) bool) error {
 	var all []*BilledUsageError
 	for _, name := range s.names {
@@ -109,7 +111,8 @@ func (s *Set) refusal(includes func(name string) bool) error {
 	return joinRefusals(all, true)
 }
 
-// protectedTerms returns the definitions of a limit with which an edit must not conflict. The caller holds the lock.
+// protectedTerms returns the definitions of a limit under which it has, or is assumed to have, protected billed usage.
+// An edit is compared with them to see whether it would lose that usage. The caller holds the lock.
 func (r *Registry) protectedTerms(name string) (all []Terms) {
 	if current := r.set.definition(name); r.usage.assumesUsed && current != nil && current.keepsUsage() {
 		all = append(all, *current)
@@ -122,7 +125,8 @@ func (r *Registry) protectedTerms(name string) (all []Terms) {
 	return all
 }
 
-// discardUsage gives up the billed usage that the edits conflict with, if this view does that. The caller holds the lock.
+// discardUsage stops protecting the billed usage that the edits would lose. It does nothing unless r comes from
+// Discarding. The caller holds the lock.
 func (r *Registry) discardUsage(edits []Entry, by string) {
 	if r.usage.onDiscard == nil || r.config.Usage == nil {
 		return
@@ -134,7 +138,8 @@ func (r *Registry) discardUsage(edits []Entry, by string) {
 	}
 }
 
-// publishDiscards runs before edits are sent, so that other nodes do not pin the limits whose usage was discarded.
+// publishDiscards tells the other nodes which billed usage a command has discarded. It runs before the command's edits
+// are sent. Otherwise those nodes would still protect the usage, and keep the limits' old definitions in force.
 func (r *Registry) publishDiscards() {
 	if r.usage.onDiscard == nil || r.config.Usage == nil {
 		return
@@ -144,8 +149,8 @@ func (r *Registry) publishDiscards() {
 	}
 }
 
-// FollowUsage pins the limits that have billed usage, if RegistryConfig.ProtectUsage is set. Call it after Restore, and
-// whenever the result of BilledUsage.Billed has changed.
+// FollowUsage pins the limits that have billed usage, if RegistryConfig.ProtectUsage is set: a new definition that would
+// lose the usage does not take effect. Call it after Restore, and whenever the result of BilledUsage.Billed has changed.
 func (r *Registry) FollowUsage() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -155,7 +160,8 @@ func (r *Registry) FollowUsage() {
 	}
 }
 
-// pins returns the definitions that the limits must not conflict with. The caller holds the lock.
+// pins returns, by limit name, the definition that stays in force if a newer one would lose billed usage. It returns nil
+// if usage is not protected. The caller holds the lock.
 func (r *Registry) pins() map[string]Terms {
 	if !r.followsUsage {
 		return nil
@@ -163,8 +169,8 @@ func (r *Registry) pins() map[string]Terms {
 	return r.config.Usage.Billed()
 }
 
-// Refusal returns a [BilledUsageError] if this node has refused its limits file, or the current
-// definition of a limit. Otherwise it returns nil.
+// Refusal returns a [BilledUsageError] if this node has refused its limits file, or the newest definition of a limit,
+// because it would lose billed usage. Otherwise it returns nil.
 func (r *Registry) Refusal() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -174,8 +180,8 @@ func (r *Registry) Refusal() error {
 	return r.set.refusal(func(string) bool { return true })
 }
 
-// FallBack replaces the limits file that this node has started with, if that conflicts with billed usage. fetch returns
-// another node's file that passes its argument. Call FallBack after FollowUsage, and before the node starts.
+// FallBack switches to another node's limits file if this node's own would lose billed usage. fetch must return a file
+// for which check returns nil. Call FallBack after FollowUsage, and before the node starts.
 func (r *Registry) FallBack(fetch func(check func(*Set) error) (*Set, error)) {
 	r.mu.Lock()
 	set, own := r.set, r.file
@@ -188,7 +194,7 @@ func (r *Registry) FallBack(fetch func(check func(*Set) error) (*Set, error)) {
 	}
 	file, err := fetch(check)
 	if err != nil {
-		return // the pins protect the usage, and the rest of this node's file is the best there is
+		return // keep this node's file; the limits that would lose usage keep their old definitions anyway
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -243,7 +249,8 @@ func (r *Registry) refuseFile(reason error, lastGood *Set) {
 	r.publish(set)
 }
 
-// logRefusals logs the definitions that are refused in the set next, and were not before. The caller holds the lock.
+// logRefusals logs each limit whose definition is refused in the set next because it would lose billed usage, unless the
+// current set refuses it too. The caller holds the lock.
 func (r *Registry) logRefusals(next *Set) {
 	for name := range next.pins {
 		was, is := r.set.limits[name], next.limits[name]
@@ -255,13 +262,13 @@ func (r *Registry) logRefusals(next *Set) {
 	}
 }
 
-// A refusedEntry is a definition of a limit that is replicated, but not in force.
+// A refusedEntry is a definition of a limit that is stored and replicated, but not enforced, since it would lose billed usage.
 type refusedEntry struct {
 	entry Entry // zero if the limit was never defined
 	err   *BilledUsageError
 }
 
-// written returns the newest definition of the limit, even if it is refused.
+// written returns the newest definition of the limit, even if that is not enforced because it would lose billed usage.
 func (l *limit) written() *Entry {
 	if l.refused != nil {
 		return &l.refused.entry
@@ -269,8 +276,9 @@ func (l *limit) written() *Entry {
 	return &l.entry
 }
 
-// pin puts the terms billed in force if the limit's definition conflicts with them, and otherwise that definition. billed
-// is zero if the limit has no billed usage. It reports whether the limit has changed, so that the caller must build it.
+// pin chooses the definition that the limit enforces. That is the newest one, unless it would lose billed usage. Then it
+// is the argument billed: the definition under which the usage was counted, or zero if there is no usage. If the result
+// is true, the enforced definition has changed, and the caller must call build.
 func (l *limit) pin(name string, billed Terms) (changed bool) {
 	before, written := l.entry, *l.written()
 	l.entry, l.refused = written, nil
@@ -283,19 +291,20 @@ func (l *limit) pin(name string, billed Terms) (changed bool) {
 		err.inFile = true
 		l.refused = &refusedEntry{written, err}
 		l.entry = defined
-		l.entry.Terms = billed // with the version of the refused entry, so that no check under that one counts as newer
+		l.entry.Terms = billed // keeps the refused entry's version, so that buckets do not take the refused terms for newer ones
 	}
 	return l.entry != before
 }
 
-// isRefused reports whether an ID names a limit whose newest definition is not in force.
+// isRefused reports whether an ID names a limit whose newest definition is not enforced, since it would lose billed usage.
 func (s *Set) isRefused(id ID) bool {
 	l := s.limits[id.Limit]
 	return id.Key == "" && l != nil && l.refused != nil
 }
 
-// Protect gives a take the parameters of its limit, if its own would lose billed usage that is protected. That happens
-// if it comes from a node with other limits, or was queued before this node knew of the usage. It reports whether it has.
+// Protect replaces the limit parameters in the request t with this set's, if they would erase protected billed usage
+// from the bucket. Such a request comes from a node with other limits, or was queued before this node knew of the usage.
+// Protect reports whether it has changed t.
 func (s *Set) Protect(t *bucket.Take) bool {
 	if len(s.pins) == 0 {
 		return false

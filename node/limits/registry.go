@@ -37,14 +37,14 @@ type RegistryConfig struct {
 	// Isolated reports whether this node has yet to reach its cluster. Its edits then get low versions, so that they
 	// lose to edits of the cluster that it has not seen. Isolated must not call the registry.
 	Isolated func() bool
-	// Now returns the time that is used to date edits and to expire them. If this machine's clock is wrong, it should
-	// be the cluster's time.
+	// Now returns the time for the timestamps and the expiry of edits. If this machine's clock is wrong, it should return
+	// the cluster's time.
 	Now    func() time.Time
 	Logger *slog.Logger
 	// InRedis says that the node runs in Redis mode. Fields that only work in cluster mode then cause warnings.
 	InRedis bool
-	// Usage says which limits have billed usage, and may be nil. With ProtectUsage, edits and limits files that would lose
-	// it are refused.
+	// Usage says which limits have billed usage (quota usage that keep_usage retains), and may be nil. With ProtectUsage,
+	// edits and limits files that would lose such usage are refused.
 	Usage        BilledUsage
 	ProtectUsage bool
 }
@@ -73,8 +73,8 @@ type registryState struct {
 
 	provisional provisional
 
-	followsUsage bool  // limits are pinned: see FollowUsage
-	fileRefusal  error // the billed usage for which the limits file is refused; nil once a reload has succeeded
+	followsUsage bool  // set if definitions that would lose billed usage are kept from taking effect: see FollowUsage
+	fileRefusal  error // set if the limits file was refused because it would lose billed usage; a successful reload clears it
 
 	journals       Journals       // zero until Restore is called
 	compactedSize  int64          // size of the journal of edits after its last rewrite
@@ -136,10 +136,10 @@ func (r *Registry) Set() *Set {
 	return r.set
 }
 
-// Now returns the time that is used to date edits. See RegistryConfig.Now.
+// Now returns the time that is used for the timestamps of edits. See RegistryConfig.Now.
 func (r *Registry) Now() time.Time { return r.config.Now() }
 
-// edit calls entries with the current limits, applies the result as edits, and sends those to all other nodes.
+// edit passes the current limits to the callback, applies the entries that it returns, and sends them to all other nodes.
 func (r *Registry) edit(origin, by string, entries func(current *Set) ([]Entry, error)) error {
 	proposed, before, after, err := r.record(origin, by, entries)
 	if err != nil {
@@ -471,8 +471,8 @@ func summarize(entries []Entry) (names string, overrides int) {
 	return strings.Join(limits, ","), overrides
 }
 
-// logEditWarnings logs what no parser can say about a limit that this node has just edited: the results of
-// Spec.EditWarnings, and fields that Redis mode ignores. was is nil for a new limit, and is for a deleted one.
+// logEditWarnings logs warnings about a limit that this node has just edited: what its keys lose by the change, and which fields
+// Redis mode ignores. `was` has the old terms, or nil for a new limit. `is` has the new terms, or nil for a deleted limit.
 func (r *Registry) logEditWarnings(name string, was, is *Terms) {
 	if is == nil || (was != nil && *was == *is) {
 		return

@@ -316,13 +316,13 @@ func (s *Set) aliasFinder() func(ID) *Entry {
 }
 
 // replacedFinder returns a function that finds the entry that an edit of an ID would replace, even an inactive override
-// or a tombstone, and the highest version among all forms of its key. How keys are normalized depends on the header by
-// which the limit identifies clients. A deleted limit no longer names one, so the header is taken from the first of
-// files that has the limit. The function is not safe for concurrent use.
+// or a tombstone. The function also returns the highest version among all forms of the key, and is not safe for
+// concurrent use. Keys are normalized according to the header by which the limit identifies clients. A deleted limit
+// names no header, so that is taken from the first of the given limits files that has the limit.
 func (s *Set) replacedFinder(files ...*Set) func(ID) (present *Entry, highest uint64) {
 	type client struct {
 		entry   *Entry
-		rank    int // 1 unless the entry is deleted or loses to another spelling of its key
+		rank    int // 0 if the entry is deleted or loses to another spelling of its key, else 1; the higher rank is preferred
 		highest uint64
 	}
 	byIdentity := map[*limit]map[string]client{}

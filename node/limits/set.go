@@ -18,7 +18,7 @@ type Set struct {
 	warnings  []Fault
 	saved     bool // the set was restored by FromRecords, so a newer limits file may exist
 	inRedis   bool // see RegistryConfig.InRedis
-	// pins has the definitions under which protected usage was billed: see protection.go.
+	// pins has, by limit name, the definition that stays in force if a newer one would lose billed usage: see protection.go.
 	pins map[string]Terms
 }
 
@@ -26,7 +26,7 @@ type Set struct {
 // indexes.
 type limit struct {
 	entry           Entry         // the definition in force
-	refused         *refusedEntry // nil unless the newest definition would lose billed usage
+	refused         *refusedEntry // the newest definition, if it is not enforced because it would lose billed usage; else nil
 	clock           clock         // copy of Set.clock
 	rule            *Rule         // nil if the limit is deleted or was never defined
 	catalog         *catalog      // plans, billing and thresholds; nil if the limit has none
@@ -36,7 +36,7 @@ type limit struct {
 	expires         int64    // lower bound for the next expiry of a command's override, in Unix nanoseconds; 0 if none
 	forms           keyForms // which forms of key, such as networks, occur among the overrides
 	networks        networks
-	aliases         map[string][]string // keys of overrides for the same client, by its digest; nil if there are none
+	aliases         map[string][]string // by a credential's digest, all its spellings that have an override; nil if none
 	superseded      map[string]bool     // keys whose override loses to that of another form of the same key
 	requirements    map[requirement]int // number of overrides that need each newer protocol version
 	digest          uint64              // XOR of the hashes of the limit and its overrides; see Registry.Digest
@@ -46,7 +46,7 @@ type limit struct {
 type override struct {
 	entry Entry
 	hash  uint64 // cached result of entry.hash
-	rule  Rule   // for a deleted override, the rule that applies without it, with a higher version
+	rule  Rule   // if entry is a deletion, the rule that the key falls back to, with a higher version so that buckets adopt it
 }
 
 // Default returns the limits of a node without a limits file: only the limit named default, with a rate of 1/s and a
@@ -67,7 +67,7 @@ func (s *Set) Warnings() []Fault { return s.warnings }
 // share everything that does not change.
 func (s *Set) With(entries []Entry) *Set { return s.with(entries, s.pins) }
 
-// with is like With, and also replaces the pins.
+// with is like With, and also replaces Set.pins, the definitions that stay in force if newer ones would lose billed usage.
 func (s *Set) with(entries []Entry, pins map[string]Terms) *Set {
 	next := &Set{onFailure: s.onFailure, clock: s.clock, inRedis: s.inRedis, limits: maps.Clone(s.limits), pins: pins}
 	changed := map[string][]string{} // changed keys of each limit; "" stands for the limit itself
@@ -146,8 +146,8 @@ func (l *limit) put(e *Entry) bool {
 	return true
 }
 
-// account adds an override to the limit's hash and to its counts by required protocol version if n is +1, and removes
-// it if n is -1.
+// account updates the limit's digest, and its counts of overrides by required protocol version. n is +1 when the
+// override is added, and -1 when it is removed.
 func (l *limit) account(o *override, n int) {
 	l.digest ^= o.hash
 	l.countRequirement(&o.entry, n)
@@ -193,7 +193,7 @@ func (l *limit) build(before *Set, changed []string) {
 // isActive reports whether an override of the limit applies, ignoring its expiry. It does not if it was deleted, if
 // another spelling or the digest of its key has a newer override, or if the limit has since changed its kind.
 func (l *limit) isActive(e *Entry) bool {
-	if l.refused != nil && e.sharesPeriodOf(&l.entry.Terms) != nil { // it belongs to the refused definition
+	if l.refused != nil && e.sharesPeriodOf(&l.entry.Terms) != nil { // its period fits only a definition that was refused
 		return false
 	}
 	return !e.Deleted && !l.superseded[e.Key] && e.fits(&l.entry.Terms)

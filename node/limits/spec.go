@@ -390,8 +390,8 @@ const null = "null"
 // hasParameters reports whether an override sets how much is allowed, directly or through a plan.
 func (s Spec) hasParameters() bool { return s.Amount != Amount{} || s.Plan != nil }
 
-// followedBy returns s with then as the override that applies after its expiry. An empty then sets an existing Then to
-// null.
+// followedBy returns s with the argument as the override that applies after s expires. If the argument is empty and
+// s.Then is set, Then becomes the JSON null, which means that no override follows.
 func (s Spec) followedBy(then Spec) Spec {
 	if then != (Spec{}) {
 		s.Then = new(then.text())

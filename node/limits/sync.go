@@ -150,8 +150,8 @@ func (r *Registry) merge(m message) []Entry {
 		if e.layer() != "" {
 			continue
 		}
-		// Remember edits that come from other nodes' limits files, so that a reload here does not repeat them. That
-		// includes the origin FromNobody, which results when a file drops the limit named default.
+		// Remember edits that come from other nodes' limits files, so that a reload here does not repeat them. That includes a
+		// reset of the limit named default to its built-in values (origin FromNobody), after a file has dropped it.
 		if e.Origin != FromCommand {
 			peerEdits := append(r.peerFileEdits[e.ID], e.Terms)
 			r.peerFileEdits[e.ID] = peerEdits[max(0, len(peerEdits)-maxPeerFileEdits):]
@@ -279,9 +279,9 @@ func (s *Set) shardDigests(layered bool) []uint64 {
 // passes them to Page.
 func (r *Registry) ShardDigests() []uint64 { return r.Set().shardDigests(r.sharesLayers()) }
 
-// Page returns a message with the edits of the shards whose digests differ from theirs, or nil if there are none. It
-// starts at the shard from, and adds whole shards until the message is full. next is the value of from for the
-// following page, or 0 after the last one.
+// Page returns a message with the edits that another node may lack, or nil if there are none. theirs is that node's
+// result of ShardDigests. Page adds whole shards whose digests differ, beginning with the shard numbered from, until the
+// message is full. next is where the following page begins, or 0 after the last one.
 func (r *Registry) Page(theirs []uint64, from int) (page []byte, next int) {
 	set, layered := r.Set(), r.sharesLayers()
 	ours := set.shardDigests(layered)

@@ -36,8 +36,8 @@ var (
 	requestWord = regexp.MustCompile(`(?i)\s*(r|reqs?|requests?)$`) // nginx writes 10r/s
 )
 
-// parseRatio parses a count per period, such as 100/minute. The error names the invalid part. If no part is recognized,
-// the error has the text in the argument allowed, which describes the valid forms.
+// parseRatio parses a count per period, such as 100/minute. The error names the invalid part. allowed describes the
+// valid forms, and goes into the error if no part is recognized.
 func parseRatio(s, allowed string) (r ratio, err error) {
 	count, per, found := strings.Cut(s, "/")
 	if !found {
@@ -406,8 +406,8 @@ func ParseLifetime(s string) (time.Duration, error) {
 	return 0, fmt.Errorf("%s is not a valid duration: expected one such as 30m, 24h or 7d, of at most 36500d", quote(s))
 }
 
-// parseOption parses the duration in max_wait or lockout, which must be positive and not above most. allowed ends each
-// error message.
+// parseOption parses the duration in max_wait or lockout. It must be positive, and the argument most is its maximum.
+// allowed describes the valid values, and is appended to each error message.
 func parseOption(s string, most time.Duration, allowed string) (time.Duration, error) {
 	if d, err := input.Duration(s); s == "0" || (err == nil && d == 0) {
 		return 0, fmt.Errorf("%s would have no effect: %s, or remove the field", quote(s), allowed)
@@ -550,7 +550,7 @@ func canonicalExpires(s string) (string, error) {
 // overrides and plans of the limit.
 const (
 	maxThresholds = 10  // per limit
-	maxPercent    = 500 // usage can exceed the quota through charges and in shadow mode
+	maxPercent    = 500 // above 100, since forced charges and shadow mode (which denies nothing) let usage exceed the quota
 	notifyAllowed = "expected up to 10 whole percentages from 1 to 500, such as [80, 100]"
 )
 
