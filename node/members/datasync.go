@@ -109,9 +109,9 @@ type syncer struct {
 	mu             sync.Mutex      // guards what follows
 	sawOtherDigest bool            // a member has reported data that differs from this node's
 	synced         bool            // this node has completed its initial sync of the shared data
-	transfers      int             // running downloads of shared data, which delay becoming active
-	lastProgress   time.Time       // when a download last extended the wait for shared data (syncTimeout)
-	retried        bool            // a failed download has already extended that wait, which it may do once
+	transfers      int             // number of running downloads of shared data; a joining node waits for them
+	lastProgress   time.Time       // when a download last restarted a joining node's wait for the data (syncTimeout)
+	retried        bool            // set once a failed download has restarted syncTimeout; later failures do not
 	pushing        map[uint64]bool // incarnations to which all shared data is being sent, or is queued
 	sources        []fetchSource   // queue of members to fetch differing shared data from
 	requestID      uint64          // id of the latest page request
@@ -211,7 +211,7 @@ func (s *syncer) NotifyMsg(data []byte) {
 		s.reportMalformed(s.receivePage(message))
 	case len(message) == 0:
 		s.markSynced()
-	case kind == kindUpdate: // skips beginTransfer, or constant edits would keep a node from becoming active
+	case kind == kindUpdate: // a joining node does not wait for these, or constant edits would keep it from becoming active
 		s.merge(kind, message)
 	default:
 		result := transferUnchanged
@@ -330,8 +330,8 @@ func (m *Members) sendTo(member Member, kind messageKind, messages [][]byte) boo
 type Paged interface {
 	Shared
 	ShardDigests() []uint64
-	// Page returns a message of up to a few megabytes with the shards whose digests differ from theirs, or nil if there
-	// are none. Pass 0 as from for the first page, and next for each following one. After the last page, next is 0.
+	// Page returns a message of up to a few megabytes with the shards whose digests differ from the requester's (theirs), or
+	// nil if there are none. from is 0 for the first page, and then the previous call's next. After the last page, next is 0.
 	Page(theirs []uint64, from int) (message []byte, next int)
 }
 
@@ -361,7 +361,7 @@ const (
 // A fetchSource is a member to fetch from, because a push/pull showed that its data differs from this node's.
 type fetchSource struct {
 	syncState
-	needsPushPull bool // the member skipped fetching from this node, which was joining, so must be prompted later
+	needsPushPull bool // set if the member did not fetch from this node, which was joining; a later push/pull makes it fetch
 }
 
 // addSource queues a member to fetch from, unless the queue is full. It replaces an earlier entry for the same member.

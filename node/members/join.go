@@ -55,8 +55,8 @@ func (m *Members) startIsolated() bool {
 }
 
 // markDiscovered records that the search for the cluster is complete, because no seed is left to contact. If this node
-// started without reaching a seed and knows no other node, it is the whole cluster, so the flags that markIsolated set
-// are cleared.
+// started without reaching a seed and knows no other node, it is the whole cluster. It then no longer counts as
+// isolated, and stops waiting for a peer to connect to it.
 func (t *memberTable) markDiscovered() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -190,8 +190,8 @@ func (t *memberTable) isUnconfirmed() bool {
 	return t.self.Unconfirmed
 }
 
-// otherMustStop reports whether, of two running incarnations with the same id, other is the one that must exit. That is
-// the one in the earlier state or, if the states are equal, the one with the greater incarnation number.
+// otherMustStop reports whether, of two running incarnations with the same id, other is the one that must exit. That is the
+// one in the earlier state (joining before active) or, if the states are equal, the one with the greater incarnation number.
 func otherMustStop(other, self Member) bool {
 	if other.State != self.State {
 		return other.State < self.State

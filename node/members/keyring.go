@@ -202,8 +202,8 @@ func containsKey(keys [][]byte, key []byte) bool {
 	return slices.ContainsFunc(keys, func(k []byte) bool { return bytes.Equal(k, key) })
 }
 
-// publishFileKeys turns the keys from this node's file into the first edit, so that they can be replicated to nodes
-// whose files differ. It does nothing if the keyring has been edited before.
+// publishFileKeys raises the keys from this node's key file to version 1. Version 0 is never replicated, so only then
+// can they reach nodes whose files differ. It does nothing if the keyring has been edited before.
 func (k *Keyring) publishFileKeys(author string) error {
 	if k.message() != nil {
 		return nil

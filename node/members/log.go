@@ -22,7 +22,8 @@ type logWriter struct {
 	logger  *slog.Logger
 	refused *refusals.Log
 	table   *memberTable
-	// acceptsPlain is set if memberlist reads a packet that it cannot decrypt as plain text, and so reports a syntax error.
+	// acceptsPlain is set if unencrypted gossip is accepted too. Memberlist then parses a packet that it cannot decrypt
+	// as if it were plain text, and reports a syntax error instead of a wrong key. So Write adds a hint.
 	acceptsPlain bool
 }
 

@@ -44,13 +44,13 @@ type meta struct {
 	Fingerprint uint64 `json:"f"`
 	MinProtocol int    `json:"v"`
 	MaxProtocol int    `json:"w"`
-	Secured     bool   `json:"k,omitempty"` // has gossip keys and a certificate; never set by protocol version 3
-	Unconfirmed bool   `json:"g,omitempty"` // runs on its own until another node connects to it: see Members.Guest
+	Secured     bool   `json:"k,omitempty"` // the node has gossip keys and a certificate; never set by protocol version 3
+	Unconfirmed bool   `json:"g,omitempty"` // the node runs on its own until a peer connects to it: see Members.Guest
 	RESP        string `json:"r,omitempty"` // listen address for Redis clients
 	Zone        string `json:"z,omitempty"`
-	LimitsFile  uint32 `json:"l,omitempty"` // see Member.LimitsFile
+	LimitsFile  uint32 `json:"l,omitempty"` // digest of the node's limits file, or 0 if unknown
 
-	BySlot        bool   `json:"h,omitempty"` // see Config.BySlot
+	BySlot        bool   `json:"h,omitempty"` // the node partitions Redis keys by hash slot: see Config.BySlot
 	RESPAdvertise string `json:"a,omitempty"`
 	Started       int64  `json:"t,omitempty"` // start time in Unix milliseconds (see mustYieldTo); 0 from older releases
 }
@@ -65,7 +65,8 @@ func (m meta) encode(limit int) ([]byte, error) {
 	}
 	hasOptionalFields := m.LimitsFile != 0 || m.Started != 0
 	if len(data) > limit && hasOptionalFields {
-		// Drop the optional fields, so that a node whose metadata fits under an older release can still start.
+		// The metadata is too long. Drop the optional fields that newer releases have added, so that a node whose metadata
+		// just fitted before an upgrade can still start.
 		m.LimitsFile, m.Started = 0, 0
 		return m.encode(limit)
 	}
@@ -94,7 +95,7 @@ type RefusedError struct {
 	ID, Peer string // id and peer address of the other node
 	Reason   string
 
-	placement bool // the other node has the same cluster name, but a different Config.BySlot
+	placement bool // set if the other node has the same cluster name, but partitions Redis keys differently (Config.BySlot)
 }
 
 const refusedText = "cannot be in one cluster with node"
@@ -179,10 +180,10 @@ func (t *memberTable) refusalIn(err error) error {
 	return nil
 }
 
-// Nodes that differ in Config.BySlot would keep two buckets for the same key. They therefore refuse each other, and a
-// node that is still joining exits. That is not enough for a node that has no seeds or has reached none: it has already
-// formed its own cluster by the time the real one finds it, and both clusters would stay ready. So the nodes of the
-// younger cluster exit even if they are active.
+// Nodes that partition Redis keys differently (Config.BySlot) would keep two buckets for the same key. They therefore
+// refuse each other, and a node that is still joining exits. That is not enough for a node that has no seeds or has
+// reached none: it has already formed its own cluster by the time the real one finds it, and both clusters would stay
+// ready. So the nodes of the younger cluster exit even if they are active.
 
 // placementMismatch returns the reason for refusing a node that maps Redis keys to partitions differently
 // (Config.BySlot).
@@ -195,9 +196,8 @@ func (m meta) placementMismatch(other meta) string {
 		"To change it, stop all nodes before you start the first with the new value", name[other.BySlot], name[m.BySlot])
 }
 
-// baseProtocol returns the protocol version that this node requires of others, whatever features its limits use.
-// Config.BySlot raises it: older nodes do not know the BySlot field, so the version is what makes them refuse this
-// node.
+// baseProtocol returns the protocol version that this node requires of others, whatever features its limits use. Partitioning
+// Redis keys by hash slot (BySlot) raises it. Older nodes ignore that field, so only the version makes them refuse this node.
 func (m meta) baseProtocol() int {
 	if m.BySlot {
 		return protocol.SlotPlacement
@@ -205,9 +205,9 @@ func (m meta) baseProtocol() int {
 	return MinProtocol
 }
 
-// mustYieldTo reports whether this node must exit in favor of other, a node with a different Config.BySlot. It must if
-// other is active and started before every live node of this node's cluster. Both sides compare the same gossiped start
-// times, so their clocks need not agree. The caller holds the lock.
+// mustYieldTo reports whether this node must exit in favor of other, which partitions Redis keys differently
+// (Config.BySlot). It must if other is active and started before every live node of this node's cluster. Both sides
+// compare the same gossiped start times, so their clocks need not agree. The caller holds the lock.
 func (t *memberTable) mustYieldTo(other meta) bool {
 	if other.State != Active && !other.Unconfirmed {
 		return false
@@ -224,13 +224,13 @@ func (t *memberTable) mustYieldTo(other meta) bool {
 		}
 	}
 	if other.Started == oldest {
-		return t.self.BySlot // on a tie, the cluster that has Config.BySlot set exits
+		return t.self.BySlot // if both started at the same time, the cluster that partitions by hash slot exits
 	}
 	return other.Started < oldest
 }
 
 // fatalPlacementConflict returns an error if this node must exit, even if it is active, because it has met an older
-// cluster of the same name with a different Config.BySlot (see mustYieldTo). Otherwise it returns nil.
+// cluster of the same name that partitions Redis keys differently (see mustYieldTo). Otherwise it returns nil.
 func (t *memberTable) fatalPlacementConflict() *RefusedError {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -65,9 +65,9 @@ func (p probeState) probedLongerThan(d time.Duration) bool {
 	return !p.firstProbe.IsZero() && time.Since(p.firstProbe) > d
 }
 
-// probeUnverified starts background probes of the members whose peer port has not responded yet. With Config.Proven,
-// this node does not become active before they respond: the View leaves them out, so the node would consider itself the
-// only member.
+// probeUnverified starts background probes of the members whose peer port has not responded yet. If members must
+// authenticate (Config.Proven), this node does not become active before they respond: the View leaves them out until
+// then, so the node would consider itself the only member.
 func (m *Members) probeUnverified(ctx context.Context) {
 	for _, other := range m.table.startDueProbes() {
 		m.workers.Go(func() {
@@ -109,7 +109,7 @@ func (t *memberTable) isAuthenticated() bool {
 		case e.authFailed:
 			others++
 		case e.State == Joining && e.probedLongerThan(joinerProbeTimeout):
-			others++ // stop waiting: a joining member owns no partitions, and its port may be blocked
+			others++ // count it as failed instead of waiting: a joining member owns no partitions, and its port may be blocked
 		default:
 			return false
 		}

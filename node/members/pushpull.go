@@ -210,9 +210,9 @@ func (m *Members) clusterAddrHashes() map[uint64]bool {
 	return ours
 }
 
-// checkSameCluster returns nil if r, which has taken over a member's address, belongs to this cluster, and otherwise
-// the reason why not. It belongs if it has no seeds, or if one of its seeds is in ours, the hashed addresses of this
-// cluster. Its id proves nothing, since similar clusters use the same ids.
+// checkSameCluster returns nil if r, which has taken over a member's address, belongs to this cluster, and otherwise the
+// reason why not. It belongs if it has no seeds, or if one of its seeds is an address of this cluster. ours has the
+// hashes of those addresses. The node's id proves nothing, since similar clusters use the same ids.
 func (r Resident) checkSameCluster(addr string, ours map[uint64]bool) error {
 	o := r.Origin
 	switch {

@@ -101,8 +101,8 @@ func (m *Members) chooseTargets(ctx context.Context) (targets []string, resolved
 	}
 	switch {
 	case len(targets) == 0 && resolved:
-		// Every seed is a live member or this node itself. An active node needs this step too, because DNS may list the
-		// node only after it has given up waiting for its seeds.
+		// Every seed is a live member or this node itself, so the search for the cluster is over. That matters even for an
+		// active node: DNS may show that the node is its own seed only after it has given up waiting and started in isolation.
 		m.table.markDiscovered()
 	case !joining:
 		targets = sampleTargets(targets, len(m.table.liveAddrs())+1)
@@ -400,8 +400,7 @@ func (s *seedList) fallbackAt(addr string) (Member, bool) {
 	return s.fallbacks[at], true
 }
 
-// rememberedIncarnations returns the incarnation numbers of the members from before this node's restart, as many as fit
-// into an Origin.
+// rememberedIncarnations returns the incarnation numbers of the members from before this node's restart, up to maxOriginEntries.
 func (s *seedList) rememberedIncarnations() (all []uint64) {
 	for _, m := range s.remembered[:min(len(s.remembered), maxOriginEntries)] {
 		all = append(all, m.Boot)

@@ -29,8 +29,8 @@ const (
 	smallStreamBytes = 64 << 10
 )
 
-// streamTimeout is the deadline for transferring a stream, and also the longest that a large one waits while
-// maxLargeStreams are being read.
+// streamTimeout is the deadline for transferring a stream. It is also the longest that a large stream waits for its
+// turn, since only maxLargeStreams are read at once.
 const streamTimeout = 2 * time.Second
 
 var errTooManyLargeStreams = errors.New("too many long streams at once")

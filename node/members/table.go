@@ -42,7 +42,7 @@ type memberTable struct {
 	addrHistory       map[string]addrRecord // the member last seen at each gossip address
 	refusal           error                 // why the most recently refused node cannot be in this cluster
 	refusedID         string                // id of the refused node; takeRefusal clears it
-	placementConflict *RefusedError         // this node must exit, since an older cluster has another Config.BySlot
+	placementConflict *RefusedError         // if set, this node must exit: an older cluster partitions Redis keys differently
 	discovered        bool                  // this node has found its cluster, or has stopped waiting for it
 	isolated          bool                  // this node has seeds, but has reached none since it started
 	firstPushPull     time.Time             // when another node's member list was first accepted; zero until then
@@ -50,9 +50,8 @@ type memberTable struct {
 	hadInboundConn    bool                  // another node has connected to this node's peer port
 	keyMismatchAddr   string                // a node that had other gossip keys when last contacted, or ""
 
-	// duplicates holds the other incarnations with this node's id that peers have listed in push/pulls. It supplements
-	// others, because gossip does not inform a joining node of members that are suspected to be dead, and those may
-	// still be running.
+	// duplicates holds the other incarnations (processes) with this node's id that were in the member lists of peers. The map
+	// t.others may lack them: gossip does not tell a joining node of members that are suspected to be dead, but may still run.
 	duplicates      map[uint64]Member
 	roundDuplicates map[uint64]Member // the part of duplicates that peers have listed since beginRound
 }
@@ -351,14 +350,14 @@ func (d *admissionDelegate) NotifyMerge(nodes []*memberlist.Node) error {
 	t := (*memberTable)(d)
 	var refusal error
 	id, _, _ := strings.Cut(t.name(), "@")
-	// Keep checking after an incompatible node, since a later node may show that this one has to exit over a different
-	// Config.BySlot (see mustYieldTo).
+	// Keep checking after an incompatible node. A later one may belong to an older cluster that partitions Redis keys
+	// differently (Config.BySlot), in which case this process must exit: see mustYieldTo.
 	for _, n := range nodes {
 		// Memberlist lists departed nodes for some seconds, and their protocol versions no longer matter.
 		if !isLive(n) {
 			continue
 		}
-		// Once a node has been refused, an earlier incarnation of this node must not replace that error with its own.
+		// After a refusal, skip earlier runs of this node itself, so that the error keeps naming the incompatible peer.
 		if refusal != nil && strings.HasPrefix(n.Name, id+"@") {
 			continue
 		}

@@ -243,8 +243,8 @@ func (m *Members) encryptsFor(addr string) bool {
 func (t *memberTable) lookUpKeys(addr string) (has, known bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	// Several incarnations may have had the address. Prefer a live one, and among live ones one without keys. A dead one
-	// is still better than a guess, since it may be back.
+	// Several incarnations (runs of a node) may have had the address. Prefer a live one. If several are live, prefer one
+	// without keys, which could not read encrypted messages. A dead one is still better than a guess, since it may be back.
 	var last entry
 	for _, e := range t.others {
 		if e.Gossip != addr {
