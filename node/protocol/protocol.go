@@ -31,7 +31,7 @@ const (
 
 // Version 3.
 const (
-	// Rates is the baseline: rate limits, overrides, runtime edits, and checks in the protocol's own frames.
+	// Rates is the baseline: rate limits, overrides, runtime edits, and checks forwarded in custom binary frames.
 	Rates = v3
 )
 
@@ -39,13 +39,13 @@ const (
 const (
 	// Quotas adds quotas and concurrency limits.
 	Quotas = v4
-	// ChecksOverGRPC forwards checks on a gRPC stream instead of in frames.
+	// ChecksOverGRPC forwards checks on a gRPC stream instead of in the custom binary frames of version 3.
 	ChecksOverGRPC = v4
 	// OrderedReplication numbers the changes of a partition, so that a replica applies them in order.
 	OrderedReplication = v4
 	// ActivityReports lets a node request another one's recent activity for the admin page.
 	ActivityReports = v4
-	// AddressedGossip prefixes gossip packets with the incarnation that they are for.
+	// AddressedGossip prefixes gossip packets with the receiver's incarnation (process run), so that other processes drop them.
 	AddressedGossip = v4
 	// EditAuthors records who has made an edit.
 	EditAuthors = v4
@@ -59,13 +59,14 @@ const (
 	SecretLimits = v5
 	// LimitOptions adds reservations, lockouts, plans, billing and overrides that expire.
 	LimitOptions = v5
-	// Ledgers adds a ledger to each bucket and an id to each operation, so that usage merges exactly and a repeat counts once.
+	// Ledgers adds a ledger to each bucket, with a usage counter for each of its owners, so that diverged copies merge
+	// exactly. It also gives each operation an id, so that a retry counts once.
 	Ledgers = v5
-	// RefundPeriods lets a refund name the period in which its tokens were taken.
+	// RefundPeriods lets a refund name the quota period in which its tokens were taken.
 	RefundPeriods = v5
-	// UsageReports lets a node list the usage that an owner has.
+	// UsageReports lets a node request the quota usage of the keys that another node owns.
 	UsageReports = v5
-	// EditHistory adds the fingerprints of an entry's earlier contents to an edit, which reveal a file that was rolled back.
+	// EditHistory adds hashes of a limit's or override's earlier values to each edit, to detect a rollback of the limits file.
 	EditHistory = v5
 )
 
@@ -75,27 +76,27 @@ const (
 	Layers = v6
 	// Unlocks adds the operation that ends a lockout.
 	Unlocks = v6
-	// EditTurns serializes the edits of an entry across the cluster.
+	// EditTurns adds a cluster-wide lock, so that edits of the same limit or override run one at a time.
 	EditTurns = v6
-	// Thresholds keeps notify_at in an edit.
+	// Thresholds lets edits of a limit carry notify_at, the percentages of a quota at which a key's usage causes an event.
 	Thresholds = v6
 	// Queries lets a node request another one's events and traffic samples.
 	Queries = v6
-	// UsageSelections lets a usage report list other keys than those with usage.
+	// UsageSelections lets a usage request list all keys or the locked-out keys, instead of only those that have used a quota.
 	UsageSelections = v6
-	// GapRegister adds the replicated register of gaps in usage reports.
+	// GapRegister adds a replicated list of gaps: incidents, such as a crash, in which usage may have been lost from reports.
 	GapRegister = v6
-	// SlotPlacement lets a cluster place Redis keys by their hash slot.
+	// SlotPlacement lets a cluster assign the keys of Redis clients to partitions by their Redis Cluster hash slot.
 	SlotPlacement = v6
 )
 
 // Version 7.
 const (
-	// Colocation adds colocate_with: buckets in the partition of another limit, and takes that are decided together.
+	// Colocation adds colocate_with, which stores a limit's buckets with another limit's, so that one node decides both at once.
 	Colocation = v7
 	// Pauses adds max_pause, and the operation that pauses a key.
 	Pauses = v7
-	// Cancellations lets a node cancel a take from a quota that got no response.
+	// Cancellations lets a node undo a quota check that it has forwarded, if the key's owner has not responded.
 	Cancellations = v7
 	// LimitsFiles lets a starting node request the limits file of a member.
 	LimitsFiles = v7
