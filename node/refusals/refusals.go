@@ -14,24 +14,24 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// A Kind says what was wrong.
+// A Kind is the reason why a message, a connection or a node was refused.
 type Kind string
 
-// The kinds.
+// The reasons for a refusal, which are also the values of the metric's label "kind".
 const (
 	Truncated Kind = "truncated" // the message was cut short
 	Oversized Kind = "oversized"
-	Malformed Kind = "malformed" // no message of the protocol, or one that no node sends
-	Silent    Kind = "silent"    // a connection on which nothing came in time
-	Stranger  Kind = "stranger"  // no certificate of the cluster, or no TLS
-	Gossip    Kind = "gossip"    // anything that memberlist refused
+	Malformed Kind = "malformed" // the message cannot be decoded, or has content that no node would send
+	Silent    Kind = "silent"    // the sender connected, but sent nothing before the timeout
+	Stranger  Kind = "stranger"  // the sender has no certificate of this cluster, or does not use TLS
+	Gossip    Kind = "gossip"    // anything that memberlist, the gossip library, has rejected
 	Member    Kind = "member"    // a node of another cluster or version
 )
 
 var kinds = []Kind{Truncated, Oversized, Malformed, Silent, Stranger, Gossip, Member}
 
-// mostKnown bounds the remembered pairs of address and kind, since source addresses can be forged. Further pairs are
-// counted, but not logged.
+// mostKnown is how many pairs of sender address and Kind are remembered in order to log each only once. It bounds
+// memory, since source addresses can be forged. Refusals for further pairs are counted, but not logged.
 const mostKnown = 1000
 
 // Log counts and logs refusals. A nil Log does nothing. All methods may be called concurrently.
@@ -68,7 +68,7 @@ func (l *Log) Add(from string, k Kind, err error) {
 	}
 	l.total.WithLabelValues(string(k)).Inc()
 	if host, _, err := net.SplitHostPort(from); err == nil {
-		from = host // each connection comes from another port
+		from = host // drop the port, or each connection of one sender would be logged as new
 	}
 	if !l.isNew(pair{from, k}) {
 		return
