@@ -45,13 +45,13 @@ func (e *Events) add(next Event) {
 	e.all = append(e.all, next)
 }
 
-// Handler returns a handler that passes records on to next, and adds those that next logs to the events.
+// Handler returns a log handler that passes records on to next. Those that next logs at Info or above also go into e.
 func (e *Events) Handler(next slog.Handler) slog.Handler { return handler{next, e, ""} }
 
 type handler struct {
 	slog.Handler
 	events *Events
-	about  string // the attributes of the logger, each behind a space
+	about  string // the logger's attributes as text, each preceded by a space
 }
 
 func (h handler) Handle(ctx context.Context, r slog.Record) error {
@@ -88,7 +88,7 @@ func describe(a slog.Attr) string {
 	return fmt.Sprintf(" %s=%v", a.Key, a.Value.Resolve())
 }
 
-// shorten cuts a text that is too long.
+// shorten truncates a text that is longer than mostText bytes.
 func shorten(s string) string {
 	s = strings.ToValidUTF8(s, "\uFFFD")
 	if cut := input.Cut(s, mostText); cut != s {

@@ -11,14 +11,14 @@ const (
 	GossipPort = "gossip"
 )
 
-// A BrokenLink is a port of a living member to which a node cannot connect directly, or only too slowly.
+// A BrokenLink says that the node From cannot connect directly to a port of the live member To, or that the connection is slow.
 type BrokenLink struct {
 	From    string `json:"from"`
 	To      string `json:"to"`
 	Port    string `json:"port"`
 	Addr    string `json:"addr"`
 	Relayed bool   `json:"relayed"`
-	// Via has the nodes that relay it. It is empty if the two nodes use other connections between themselves.
+	// Via has the nodes that relay the link's traffic. It is empty if none can, or if From and To use another direct connection.
 	Via []string `json:"via,omitempty"`
 	// Slow says that connections open, but that checks or replication time out on them.
 	Slow bool `json:"slow,omitempty"`
@@ -43,8 +43,8 @@ func (l BrokenLink) String() string {
 	return fmt.Sprintf("the link from %s to the %s port of %s is %s: %s", l.From, l.Port, target, fault, way)
 }
 
-// A SlowMember keeps responding late to some nodes, and no relay does better.
+// A SlowMember is a member that keeps responding late to some nodes, even if they route their requests through other members.
 type SlowMember struct {
 	ID      string   `json:"id"`
-	SlowFor []string `json:"slow_for"` // ids of those nodes
+	SlowFor []string `json:"slow_for"` // ids of the nodes to which the member responds late
 }

@@ -23,34 +23,34 @@ type Recorder struct {
 
 	mu      sync.Mutex         // guards what follows
 	read    time.Time          // when the metrics were read last
-	cost    time.Duration      // how long that took
-	step    int                // number of the present step
-	totals  map[series]float64 // of counters, when they were read last
-	before  map[series]float64 // totals of the reading before
-	total   history            // of all limits
+	cost    time.Duration      // how long the last reading of the metrics took
+	step    int                // index of the current step (sampling interval), counted from begin
+	totals  map[series]float64 // the value of each counter at the latest reading
+	before  map[series]float64 // the value of each counter one reading earlier
+	total   history            // check counts of all limits together
 	limits  map[string]*history
-	latency [Steps][]int // by step, modulo Steps
+	latency [Steps][]int // ring buffer with a histogram of decision times for each step
 	cores   [Steps]float64
-	// troubles has the counts of each kind, by step.
+	// troubles counts problems, such as failed writes, in each step. It has the keys of Report.Troubles.
 	troubles map[string]*[Steps]float64
-	refused  map[string]bool // by kind of trouble, whether the latest change of its file was rejected
+	refused  map[string]bool // whether a configuration file's latest change was rejected, by its key in Report.Troubles
 	latest   Report          // the latest values of gauges, which have no history
 
-	refusedNow atomic.Pointer[[]string] // see RefusedFiles
+	refusedNow atomic.Pointer[[]string] // the keys that are true in refused, for RefusedFiles to read without the lock
 
 	stop    chan struct{}
 	running sync.WaitGroup
 	closing sync.Once
 }
 
-// A history counts the checks of one limit by result and step.
+// A history counts the checks of one limit by result. Each array is a ring buffer with one count per Step.
 type history struct{ allowed, denied, deniedByOther, degraded, shadowed [Steps]float64 }
 
 func (h *history) clear(at int) {
 	h.allowed[at], h.denied[at], h.deniedByOther[at], h.degraded[at], h.shadowed[at] = 0, 0, 0, 0, 0
 }
 
-// of returns the counts for a value of the label result, or nil if it has no history.
+// of returns the ring buffer for a value of the metric label "result", or nil if checks with that result are not recorded.
 func (h *history) of(result string) *[Steps]float64 {
 	switch result {
 	case "allowed":
@@ -66,7 +66,7 @@ func (h *history) of(result string) *[Steps]float64 {
 // A series is one time series of a counter that the recorder reads.
 type series struct {
 	metric, of, kind string
-	bucket           int // of a histogram
+	bucket           int // index of the histogram bucket; 0 for a plain counter
 }
 
 // New returns a recorder that reads these metrics. It records from Start on.
@@ -96,7 +96,7 @@ func (r *Recorder) Start() {
 	})
 }
 
-// Record reads the metrics now, however long that takes.
+// Record reads the metrics now. Unlike Report, it never skips the reading to save CPU time.
 func (r *Recorder) Record() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -165,8 +165,9 @@ func (r *Recorder) inOrder(ring *[Steps]float64) []int {
 	return all
 }
 
-// record reads the metrics. What has changed since the last call belongs to the step of that call, since each
-// step begins with one. The caller holds the lock, so that nobody adds an older reading after a newer one.
+// record reads the metrics, adds each counter's increase to the history, and only then advances to the current step.
+// Each step begins with a call, so the increase happened in the step of the previous call. The caller holds the lock, so
+// that nobody adds an older reading after a newer one.
 func (r *Recorder) record() {
 	// Ignore the error: Gather still returns all metrics that it could read.
 	begin := r.now()
@@ -174,7 +175,7 @@ func (r *Recorder) record() {
 	r.read = r.now()
 	r.cost = r.read.Sub(begin)
 	r.latest = Report{}
-	// Counters of deleted limits are not read again, so they are forgotten.
+	// Start with an empty map, so that the counters of deleted limits, which no longer appear in the metrics, are dropped.
 	r.before, r.totals = r.totals, make(map[series]float64, len(r.totals))
 	for _, f := range families {
 		read := readers[f.GetName()]
@@ -196,8 +197,8 @@ func (r *Recorder) record() {
 	r.refusedNow.Store(&kinds)
 }
 
-// RefusedFiles returns the kinds of trouble for the files that are refused. It never waits for the metrics to be read, so the
-// result may be a step old.
+// RefusedFiles returns a key of Report.Troubles, such as FileRefused, for each configuration file whose latest change
+// was rejected. It never waits for the metrics to be read, so the result may be one Step old.
 func (r *Recorder) RefusedFiles() []string {
 	if kinds := r.refusedNow.Load(); kinds != nil {
 		return slices.Clone(*kinds)
@@ -205,8 +206,8 @@ func (r *Recorder) RefusedFiles() []string {
 	return nil
 }
 
-// advance moves on to the given step, and clears the entries of the ring buffers that it reuses. It drops limits
-// without any checks left.
+// advance moves on to the given step, and clears the entries of the ring buffers that it reuses. It drops the history of
+// each limit whose counts are then all zero.
 func (r *Recorder) advance(to int) {
 	for range min(to-r.step, Steps) {
 		r.step++
@@ -255,7 +256,8 @@ func (r *Recorder) historyOf(limit string) *history {
 	return h
 }
 
-// trouble adds the growth of a counter to the troubles of one kind, which may have several counters.
+// trouble adds the increase of the counter m to the count of one kind of problem, a key of Report.Troubles. If several
+// counters feed the same kind, the argument `of` tells them apart.
 func (r *Recorder) trouble(kind, of string, m *dto.Metric) {
 	n := r.added(series{"trouble", of, kind, 0}, m.GetCounter().GetValue())
 	if n == 0 {
@@ -267,14 +269,15 @@ func (r *Recorder) trouble(kind, of string, m *dto.Metric) {
 	r.troubles[kind][r.slot(0)] += n
 }
 
-// refusal records whether the node has rejected the file that a flag names.
+// refusal records from the gauge m whether the node has rejected a configuration file. The label "flag" says which file.
 func (r *Recorder) refusal(m *dto.Metric) {
 	flag := label(m, "flag")
 	kind := cmp.Or(map[string]string{"limits": FileRefused, "envoy-config": EnvoyRefused}[flag], FlagRefused+flag)
 	r.refused[kind] = m.GetGauge().GetValue() > 0
 }
 
-// recentTroubles counts the problems of the last five minutes, so that a fix soon shows. The caller holds the lock.
+// recentTroubles counts the problems of the last five minutes by kind. The window is short, so that a problem disappears
+// from reports soon after it is fixed. The caller holds the lock.
 func (r *Recorder) recentTroubles() map[string]int {
 	all := map[string]int{}
 	for kind, counts := range r.troubles {
@@ -292,7 +295,7 @@ func (r *Recorder) recentTroubles() map[string]int {
 	return all
 }
 
-// readers has what to do with each metric that a report needs.
+// readers maps the name of each metric that a report needs to the function that records its value.
 var readers = map[string]func(r *Recorder, m *dto.Metric){
 	// tokenring_checks_total counts a multi-limit check once, and tokenring_limit_checks_total once for each limit.
 	"tokenring_checks_total": func(r *Recorder, m *dto.Metric) {
@@ -360,7 +363,7 @@ var readers = map[string]func(r *Recorder, m *dto.Metric){
 	"process_cpu_seconds_total": func(r *Recorder, m *dto.Metric) {
 		cpu := series{metric: "cpu"}
 		n := r.added(cpu, m.GetCounter().GetValue())
-		if _, ok := r.before[cpu]; ok { // otherwise it is the time since the start of the process
+		if _, ok := r.before[cpu]; ok { // skip the first reading, which has all CPU time since the process started
 			r.cores[r.slot(0)] += n
 		}
 	},
