@@ -6,17 +6,17 @@ import (
 	"sync/atomic"
 )
 
-// An admission is a request whose handler may run.
+// An admission is an incoming request that a middleware or interceptor has checked and lets through to its handler.
 type admission struct {
 	client  *Client
 	check   *Check
 	answer  *Answer
 	release func()      // has to be called when the handler has ended
-	outer   *admission  // the previous check of the same gRPC call that involves a quota
+	outer   *admission  // the nearest earlier interceptor's admission of this gRPC call that involves a quota, or nil
 	refused atomic.Bool // a later interceptor has refused the call
 }
 
-// admissionKey is the context key of a gRPC call's latest check of a quota.
+// admissionKey is the context key under which attach stores an admission, so that later interceptors of the call can find it.
 type admissionKey struct{}
 
 func admissionIn(ctx context.Context) *admission {
@@ -24,7 +24,7 @@ func admissionIn(ctx context.Context) *admission {
 	return a
 }
 
-// hasQuota reports whether a later check's refusal would cause a refund.
+// hasQuota reports whether any limit of the check is a quota. Quotas are refunded if a later check refuses the request.
 func (a *admission) hasQuota() bool {
 	return isQuota(*a.answer) || slices.ContainsFunc(a.answer.Results(), isQuota)
 }
@@ -37,15 +37,17 @@ func (a *admission) attach(ctx context.Context) context.Context {
 	return context.WithValue(ctx, admissionKey{}, a)
 }
 
-// noteRefusal makes the earlier checks of a gRPC call refund their quotas, if it then fails.
+// noteRefusal tells the earlier interceptors of a gRPC call that a later one has refused it. If the call then fails, they
+// refund what their own checks took from quotas.
 func noteRefusal(ctx context.Context) {
 	for a := admissionIn(ctx); a != nil; a = a.outer {
 		a.refused.Store(true)
 	}
 }
 
-// responded refunds the whole check if the response does not count, or only its quotas if a later check has refused the
-// request. It must be called at most once.
+// responded makes the refund that is due once the response status is known. If counts is false (the Counts callback has
+// excluded that status), it refunds the whole check. Otherwise, if a later check has refused the request, it refunds only
+// the quotas. It must be called at most once.
 func (a *admission) responded(counts, refused bool) {
 	switch {
 	case !counts:

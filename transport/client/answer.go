@@ -18,10 +18,10 @@ type Answer struct {
 	RetryAfter   time.Duration // until this check could be allowed: 0 if it was, or Never
 	ResetAfter   time.Duration // until the bucket is full, or Never
 	FillTime     time.Duration // until an empty bucket is full, or Never; 0 if an older node does not send it
-	Degraded     bool          // a replica or a failure policy has decided: of the numbers above, only RetryAfter counts
-	ShadowDenied bool          // the limit is in shadow mode, and would have denied the check otherwise
+	Degraded     bool          // a replica or a failure policy has decided, so of the numbers above only RetryAfter is valid
+	ShadowDenied bool          // the limit would have denied the check, but is in shadow mode (not enforced)
 	Node         string        // id of the node that decided
-	Lease        string        // names the slots of a concurrency limit: see Client.Release
+	Lease        string        // id of the slots taken from a concurrency limit; pass it to Client.Release to free them
 	Err          error         // an *Error if this check was invalid, or a pause that has failed: see Client.CheckAll
 	Used         int64         // tokens of a quota that are used in this period; may be above Burst
 	Period       string        // opaque id of that period: see Check.Period
@@ -38,11 +38,11 @@ type Answer struct {
 	undelivered  hiddenFlag // no node has received the check, so nothing was counted
 	settled      uint32     // one bit per limit of the check, set once Client.Settle has settled that limit
 	kind         tokenringv1.Kind
-	results      *[]Answer // a pointer keeps Answer comparable
+	results      *[]Answer // one answer per limit; a pointer, since a slice field would break == on Answer
 }
 
-// A hiddenFlag is a boolean that == ignores, since programs compare the answers of a failure policy with literals. It is
-// stored as the sign of a zero, and -0 equals 0.
+// A hiddenFlag is a boolean field that does not affect == on its struct. Programs compare an Answer of the failure policy with a
+// struct literal, in which they cannot set unexported fields. True is stored as -0 and false as 0, which compare equal.
 type hiddenFlag float64
 
 func (f *hiddenFlag) set()        { *f = hiddenFlag(math.Copysign(0, -1)) }
@@ -59,7 +59,8 @@ func (a Answer) Results() []Answer {
 	return *a.results
 }
 
-// hasBucket reports whether the answer comes from a bucket. An unlimited key has one if its usage is counted.
+// hasBucket reports whether a node keeps a bucket for the answer's key. An unlimited key (Burst < 0) has a bucket only if
+// its usage is counted.
 func (a *Answer) hasBucket() bool { return a.Burst > 0 || a.Burst < 0 && a.Period != "" }
 
 // answer converts a node's response to an Answer. decided is false if the node's release is too old for the check, in

@@ -14,7 +14,7 @@ import (
 	"github.com/tokenring/tokenring/transport/mux"
 )
 
-// An outcome has the positions of the checks of a call that no node has decided.
+// An outcome lists the checks of a call that have no decision from a node, by their indexes in the call.
 type outcome struct {
 	open []int // checks without an answer
 	lost []int // checks whose response was lost, so a node may have applied them
@@ -53,10 +53,10 @@ func (c *Client) ask(ctx context.Context, begin time.Time, checks []Check, answe
 	return o
 }
 
-// askOnce is ask without the retry of negative charges.
+// askOnce does the work of ask, but does not retry a charge with a negative cost that an older node rejects.
 func (c *Client) askOnce(ctx context.Context, begin time.Time, checks []Check, answers []Answer) (o outcome) {
 	open := make([]int, 0, len(checks))
-	var behind []int // refunds that have to follow a charge in the backlog
+	var behind []int // refunds that are not sent now, since a charge for the same key still waits in the backlog
 	for i := range checks {
 		answers[i].Err = checks[i].validate()
 		isHeld := false
@@ -125,7 +125,8 @@ func (c *Client) askInTurn(ctx context.Context, begin time.Time, checks []Check,
 	links := c.allLinks()
 	var tried []*link
 	var doubtful []int // positions of checks that a node may have applied
-	// Two extra attempts: one for a node that has merely restarted, and one for the peek that precedes a retry.
+	// One attempt per node, plus two. One extra is for calling a restarted node again. The other is for the peek (a
+	// read-only check) that finds out whether a check whose response was lost is safe to retry.
 	for range len(links) + 2 {
 		l, pace := g.first, &c.router.turns
 		if l != nil {
@@ -153,7 +154,7 @@ func (c *Client) askInTurn(ctx context.Context, begin time.Time, checks []Check,
 			}
 		}
 		sent := unanswered(err)
-		// Tokens may have been put back already, and doing so twice would allow too much.
+		// A refund that got no response is not retried: the node may have applied it, and a second one would add too many tokens.
 		if sent && (refunds || ctx.Err() != nil) {
 			g.lost = slices.Clone(g.open)
 		}
@@ -171,8 +172,8 @@ func (c *Client) askInTurn(ctx context.Context, begin time.Time, checks []Check,
 	c.conclude(checks, answers, g, doubtful)
 }
 
-// conclude ends the attempts for a group. Checks whose response was lost (doubtful) are answered from their peeks, and
-// checks without any answer stay in g.open.
+// conclude ends the attempts for a group. doubtful has the checks whose response was lost and that were not retried. They
+// are answered from the peeks (read-only checks) that were sent in their place. Checks without any answer stay in g.open.
 func (c *Client) conclude(checks []Check, answers []Answer, g *group, doubtful []int) {
 	if len(doubtful) > 0 {
 		c.answerFromPeeks(checks, answers, doubtful)
@@ -180,7 +181,8 @@ func (c *Client) conclude(checks []Check, answers []Answer, g *group, doubtful [
 		slices.Sort(g.lost)
 		g.lost = slices.Compact(g.lost)
 	}
-	g.open = slices.DeleteFunc(g.open, func(at int) bool { return answers[at].Err != nil }) // only older nodes have answered
+	// An open check with an error has reached only nodes that are too old for it. That error is its final answer.
+	g.open = slices.DeleteFunc(g.open, func(at int) bool { return answers[at].Err != nil })
 	for _, a := range g.abandoned {
 		served := answers[a.at].Allowed && slices.Contains(doubtful, a.at) && !slices.Contains(g.open, a.at)
 		c.expectLate(a, &checks[a.at], served)

@@ -94,7 +94,8 @@ func (c *Check) sharesKey(other *Check) bool {
 	return false
 }
 
-// putBack returns an entry to the head. A refund that overtook its charge would find nothing to refund.
+// putBack returns an unsent entry to the head of the backlog. That keeps the order: a refund that was sent before its
+// charge would find nothing to refund.
 func (b *backlog) putBack(d deferred) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -133,7 +134,8 @@ func (c *Client) deliverBacklog(ctx context.Context) {
 	}
 }
 
-// reconnectWait exceeds the longest pause between two attempts to open a stream.
+// reconnectWait is how long Close waits for a node to reconnect, so that it can deliver the backlog. It exceeds the
+// longest delay between two attempts to connect.
 const reconnectWait = time.Second
 
 // awaitReconnect lets a closing client with a backlog find a node that has returned since the last attempt to connect.
@@ -158,7 +160,7 @@ func (b *backlog) pending() bool {
 	return len(b.entries) > 0 || b.delivering
 }
 
-// endBacklog delivers what it can, and logs the rest.
+// endBacklog makes a last attempt to send the backlog when the client closes, and logs the entries that stay unsent.
 func (c *Client) endBacklog(ctx context.Context) {
 	if ctx.Err() != nil { // typical when a signal has stopped the program
 		lastChance, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.timeout)
@@ -199,7 +201,7 @@ func (c *Client) deferSettlement(check Check) deferred {
 	}}
 }
 
-// logDoubts logs each charge and refund whose response was lost, since it may be lost usage.
+// logDoubts logs each charge and refund whose response was lost, since the node may not have counted it.
 func (c *Client) logDoubts(checks []Check, lost []int) {
 	for _, at := range lost {
 		if checks[at].settles() {

@@ -95,7 +95,8 @@ func (c *Client) startProbe(l *link) {
 	})
 }
 
-// probe reports whether the node responds. One that is not ready still answers checks.
+// probe sends a health check, and reports whether the node responds at all. "Not ready" counts, since such a node still
+// decides checks.
 func (l *link) probe(ctx context.Context, timeout time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

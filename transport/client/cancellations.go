@@ -8,13 +8,14 @@ import (
 
 const (
 	cancellationMemory = time.Minute // how long a cancelled wait is remembered
-	mostCancellations  = 16          // remembered per set of buckets
+	mostCancellations  = 16          // cancellations that are remembered for each set of buckets
 	mostCancelledLines = 256
-	smallestPattern    = 3 // a call with a deadline ignores fewer cancellations than this
+	smallestPattern    = 3 // cancellations needed before patience predicts one for a call with a deadline
 )
 
-// cancellations records how long recent calls had waited (their age) when they were cancelled. A node cannot undo a reservation,
-// so later calls must not reserve further ahead than that. Otherwise the queue would grow longer than any caller waits.
+// cancellations records how long recent calls of Wait had waited (their age) when they were cancelled. Later calls will
+// probably be cancelled at the same age, so they must not reserve tokens further ahead than that. A node cannot undo a
+// reservation, so unused ones would pile up until the wait for a token is longer than any caller accepts.
 type cancellations struct {
 	mu    sync.Mutex
 	lines map[string][]cancellation // by set of buckets, oldest first
@@ -38,8 +39,8 @@ func (c *cancellations) add(ids []rateID, age time.Duration) {
 	c.lines[name] = recent[max(len(recent)-mostCancellations, 0):]
 }
 
-// patience predicts the total waiting time at which a call will be cancelled, or returns forever. The call has waited
-// for age so far, and left is the time until its deadline.
+// patience predicts, from recent cancellations, after how much total waiting a call of Wait will be cancelled. It returns
+// forever if it expects no cancellation. The call has waited for age so far, and left is the time until its deadline.
 func (c *cancellations) patience(ids []rateID, age, left time.Duration) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()

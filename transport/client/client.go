@@ -198,14 +198,14 @@ type Client struct {
 	life        context.Context // ends with Close
 	end         context.CancelFunc
 	background  sync.WaitGroup // the goroutines that end with life, including those that release held slots
-	correcting  sync.WaitGroup // corrections of late responses; an open link can start more, so Close waits for them last
-	corrections atomic.Int64   // the number of running corrections
+	correcting  sync.WaitGroup // refunds and charges for late responses; open links can add more, so Close waits for these last
+	corrections atomic.Int64   // the number of goroutines in correcting
 	holders     atomic.Int64   // the number of running handlers that hold a slot of a concurrency limit
 
 	local      Decider // nil if nodes are asked across the network
 	dial       []grpc.DialOption
 	hosts      []*host
-	links      atomic.Pointer[[]*link] // of all hosts
+	links      atomic.Pointer[[]*link] // the connections to the nodes, for all hosts together
 	publishing sync.Mutex              // held to replace links
 	next       atomic.Uint64           // counts calls, to choose links round-robin
 	router     router
@@ -307,7 +307,7 @@ func (c *Client) Close(ctx context.Context) error {
 		c.closed.Store(true)
 		c.ready()
 		c.end()
-		c.background.Wait() // each takes no longer than Config.Timeout
+		c.background.Wait() // each of these goroutines ends within Config.Timeout
 		c.awaitLate(ctx)
 		c.endBacklog(ctx)
 		for _, l := range c.allLinks() {
@@ -370,11 +370,11 @@ func (c *Client) decide(ctx context.Context, checks []Check, answers []Answer) e
 	return c.fallBack(checks, answers, o)
 }
 
-// fallBack decides the checks that no node has decided.
+// fallBack answers the checks that no node has decided: with a cached denial if there is one, or else by Config.OnFailure.
 func (c *Client) fallBack(checks []Check, answers []Answer, o outcome) error {
 	for _, at := range o.open {
 		check := &checks[at]
-		if check.Pause > 0 { // holdPauses has decided it
+		if check.Pause > 0 { // holdPauses has already set the answer to a pause request
 			continue
 		}
 		if denial, ok := c.recall(check); ok {

@@ -10,15 +10,15 @@ import (
 
 const (
 	denialShards = 32
-	// generation is the size at which a shard's map recent replaces its map older. All shards together keep about the
-	// latest 10,000 denials, and at most twice as many.
+	// generation is how many denials a shard's recent map holds. When it is full, it replaces the older map, whose denials
+	// are dropped. All shards together thus keep about the latest 10,000 denials, and at most twice as many.
 	generation = 10_000 / denialShards
 )
 
 // denials caches recent denials, so that a denied key stays denied while the client fails open. The cache is consulted
 // only for checks that no node has decided.
 type denials struct {
-	any    atomic.Bool // spares allowed checks the lookup until the first denial
+	any    atomic.Bool // set by the first denial; until then, allowed checks skip the cache lookup
 	shards [denialShards]denialShard
 }
 
@@ -28,7 +28,7 @@ type denialShard struct {
 }
 
 type denial struct {
-	until          time.Duration // since the epoch, or forever
+	until          time.Duration // when the denial ends, counted from the variable epoch; or forever
 	minCost, burst int64
 	locked, banned bool
 	paused         bool // until is the end of a pause
@@ -96,7 +96,7 @@ func denialOf(a *Answer, cost int64) denial {
 	switch {
 	case a.Locked || a.Banned:
 		d.minCost = 1
-	case a.Degraded || cost > a.Burst: // such a denial says nothing about smaller costs
+	case a.Degraded || cost > a.Burst: // a smaller cost might be allowed, so the cached denial must not cover it
 		d.minCost = cost
 	}
 	d.minCost = max(d.minCost, 1)
@@ -106,7 +106,7 @@ func denialOf(a *Answer, cost int64) denial {
 	return d
 }
 
-// slotsReleased forgets the denials of the concurrency limits in an answer.
+// slotsReleased drops the cached denials of the concurrency limits in an answer, since a slot of each is free again.
 func (d *denials) slotsReleased(c *Check, a *Answer) {
 	for i, part := range c.partsOf(a) {
 		if part.Lease != "" && d.any.Load() {

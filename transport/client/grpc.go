@@ -104,7 +104,8 @@ func (s streamWithContext) Context() context.Context { return s.ctx }
 func (config GRPCConfig) count(admitted *admission, err error) {
 	code := status.Code(err)
 	counts := config.Counts == nil || config.Counts(code)
-	served := code == codes.OK || code == codes.Unauthenticated // the latter is a failed login
+	// UNAUTHENTICATED is a failed login. Like a success, it uses up quota even if a later interceptor has reported a refusal.
+	served := code == codes.OK || code == codes.Unauthenticated
 	admitted.responded(counts, admitted.refused.Load() && !served)
 }
 

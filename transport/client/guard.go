@@ -46,7 +46,7 @@ func (c *Client) guard(ctx context.Context, check Check, address string, set fun
 	}
 	if err == nil {
 		if check.DryRun {
-			a.Wait = 0 // nothing is reserved
+			a.Wait = 0 // a dry run reserves no tokens, so there is nothing to wait for
 		}
 		if err = sleep(ctx, a.Wait); err != nil {
 			c.keep(&check, &a)()
@@ -85,7 +85,8 @@ func (c *Client) vetGuard(limit string, who *identity.Resolver) {
 	}
 }
 
-// trustsBoth reports whether both addresses are trusted proxies. If they are far apart, probably every address is.
+// trustsBoth reports whether both addresses are trusted proxies. With two unrelated addresses, that detects a resolver
+// which trusts everyone.
 func trustsBoth(who *identity.Resolver, low, high string) bool {
 	return who.IsProxy(netip.MustParseAddr(low)) && who.IsProxy(netip.MustParseAddr(high))
 }
@@ -166,12 +167,12 @@ func (a *Answer) headers(set func(name, value string)) {
 	}
 }
 
-// hasNumbers reports whether headers should describe this limit. They omit a limit in shadow mode, since a client that
-// obeys them would throttle itself.
+// hasNumbers reports whether the rate limit headers should describe this limit. They omit a limit in shadow mode (not
+// enforced), since a client that obeys them would throttle itself.
 func (a *Answer) hasNumbers() bool { return a.Burst >= 0 && !a.Degraded && !a.shadow }
 
-// firstLimit returns the result that the headers list first. That is a itself or, if its limit is in shadow mode, the
-// enforced result with the fewest tokens left.
+// firstLimit returns the result that the rate limit headers list first. That is normally the answer itself. If its limit
+// is in shadow mode (not enforced), it is the enforced result with the fewest tokens left.
 func (a *Answer) firstLimit() *Answer {
 	first, results := a, a.Results()
 	for i := 0; a.shadow && i < len(results); i++ {

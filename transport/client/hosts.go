@@ -27,15 +27,15 @@ const (
 	resolveUnwellEvery = time.Second
 )
 
-// A host is an entry of Config.Addrs. gRPC would use one address of a name, and keep to it while that node stalls. So a name with
-// several addresses gets a link for each.
+// A host is an entry of Config.Addrs. If its DNS name has several IP addresses, each gets its own connection (link). gRPC
+// alone would pick one address, and keep using it even while that node stalls.
 type host struct {
 	name string // "" if the entry is an IP address, or a target that only gRPC can resolve
 	port uint16
 
 	links     atomic.Pointer[[]*link]
 	resolving atomic.Bool
-	resolved  time.Time // only Client.watch uses it
+	resolved  time.Time // time of the last DNS lookup; needs no lock, since only Client.watch uses it
 }
 
 func newHost(addr string, first *link) *host {
@@ -83,7 +83,7 @@ func (c *Client) refreshHosts() {
 		h.resolved = time.Now()
 		c.background.Go(func() {
 			defer h.resolving.Store(false)
-			if ips, err := net.DefaultResolver.LookupNetIP(c.life, "ip", h.name); err == nil { // otherwise the known addresses stay
+			if ips, err := net.DefaultResolver.LookupNetIP(c.life, "ip", h.name); err == nil { // after an error, keep the old addresses
 				c.setAddresses(h, ips)
 			}
 		})
@@ -104,7 +104,7 @@ func (c *Client) setAddresses(h *host, ips []netip.Addr) {
 	for _, ip := range ips {
 		if at := slices.IndexFunc(before, func(l *link) bool { return l.ip == ip }); at >= 0 {
 			after = append(after, before[at])
-		} else if l, err := c.linkAt(h, ip); err == nil { // the same options have worked for the name
+		} else if l, err := c.linkAt(h, ip); err == nil { // no error is expected: New has used the same dial options
 			l.Start()
 			after = append(after, l)
 		}
@@ -164,7 +164,8 @@ func defaultCredentials() (credentials.TransportCredentials, error) {
 	return credentials.NewClientTLSFromCert(roots, ""), nil
 }
 
-// hasCredentials reports whether options have transport credentials. They are opaque, but gRPC refuses a client without any.
+// hasCredentials reports whether the dial options include transport credentials. Options cannot be inspected, so it tries
+// to create a client with them, which gRPC refuses without credentials.
 func hasCredentials(options []grpc.DialOption) bool {
 	unused, err := grpc.NewClient("passthrough:///unused", options...) // does not connect
 	return err == nil && unused.Close() == nil

@@ -97,7 +97,7 @@ func serveCounting(next http.Handler, w http.ResponseWriter, r *http.Request, re
 	defer watched.note(http.StatusInternalServerError) // has an effect only if the handler panics
 	next.ServeHTTP(watched, r)
 	if r.Context().Err() != nil {
-		watched.responded = nil // a handler that returns silently when its client leaves has not responded with 200
+		watched.responded = nil // the client has left, so a handler that wrote nothing must not count as status 200
 	}
 	watched.note(http.StatusOK)
 }

@@ -12,17 +12,17 @@ import (
 	tokenringv1 "github.com/tokenring/tokenring/proto/tokenring/v1"
 )
 
-// A client that fails closed refuses a request whose check is late, so that check must neither be billed nor begin a lockout. It
-// gives each take a deadline, after which the node drops it. If the node was in time and only its response is late, the client
-// refunds the take.
+// This file handles a take (a check that takes tokens) whose response comes too late. A client that fails closed has rejected the
+// user's request by then, so the take must neither be billed nor lock the key out. Such a client gives each take a deadline, after
+// which the node drops it. If the node was in time and only its response is late, the client refunds the take.
 //
 // Clocks of different hosts cannot be compared, so the deadline is on a clock that the node keeps for the stream and sends with its
 // responses. A wrong estimate of that clock does no harm: a take that is dropped while its caller waits is sent again.
 
-// errExpired says that the node has dropped a take, although its caller was still waiting.
+// errExpired says that the node has dropped a check as past its deadline, although the caller was still waiting.
 var errExpired = errors.New("the check has reached the node after its deadline")
 
-// unsent is the id of a request until the mux has sent it.
+// unsent is the placeholder id of a request. The stream's multiplexer (package mux) sets the real id when it sends the request.
 const unsent = math.MaxUint64
 
 // setClock records the node's clock for the stream, which the node has rounded down to milliseconds.
@@ -30,8 +30,9 @@ func (l *link) setClock(ms int64) {
 	l.clockOffset.Store(int64(time.Duration(ms)*time.Millisecond - time.Since(l.born)))
 }
 
-// deadlineIn returns the last millisecond on the node's stream clock that ends within d. The node accepts a take
-// throughout that millisecond, so rounding up would let it count one whose caller has just given up.
+// deadlineIn converts the timeout d to a deadline in milliseconds on the clock that the node keeps for this stream. The
+// node accepts a check until the end of that millisecond, so the result is the last one that ends within d. With a later
+// one, the node could count a check whose caller has just given up.
 func (l *link) deadlineIn(d time.Duration) int64 {
 	at := time.Since(l.born) + time.Duration(l.clockOffset.Load()) + d
 	return max(at.Milliseconds()-1, 1)
@@ -49,18 +50,19 @@ type abandoned struct {
 	take bool // the request takes tokens: it is not a dry run, peek, charge or refund
 }
 
-// maxLate bounds the late checks that are tracked per stream. More can pile up only while the node stalls, and it then
-// drops them as expired.
+// maxLate bounds the timed-out checks per stream that are tracked for a later correction. More can pile up only while the
+// node stalls, and the node then drops them as past their deadline.
 const maxLate = 10_000
 
-// lateChecks pairs the result that the caller of an abandoned request got with the node's late response. Either may come first.
+// lateChecks tracks the requests that the client has stopped waiting for. It pairs two halves, which arrive in either order: what
+// the caller was told, and the node's late response. If they disagree, Client.correct refunds or charges the tokens.
 type lateChecks struct {
 	mu   sync.Mutex // guards byID
 	byID map[uint64]lateCheck
 }
 
 type lateCheck struct {
-	take     *Check // nil if there is nothing to undo
+	take     *Check // the check whose tokens may need a refund or a charge; nil if no correction is needed
 	served   bool   // the caller was allowed without the node's response
 	response *tokenringv1.CheckResponse
 }
@@ -107,7 +109,7 @@ func (l *lateChecks) forget() {
 	l.byID = nil
 }
 
-// expectLate records what has become of a check whose request was abandoned.
+// expectLate records whether the caller of a timed-out request was allowed (served), to compare that with the node's late response.
 func (c *Client) expectLate(a abandoned, check *Check, served bool) {
 	half := lateCheck{served: served}
 	if a.take {
@@ -133,7 +135,8 @@ func (c *Client) receiveLate(from *link, r *tokenringv1.CheckResponse) {
 	}
 }
 
-// correct makes a late take count if, and only if, its caller was allowed. It does not block.
+// correct makes the node's count match what the caller of a timed-out check was told. It charges the tokens if the caller
+// was allowed but the node dropped the check, and refunds them in the opposite case. It does not block.
 func (c *Client) correct(l lateCheck) {
 	if l.take == nil {
 		return
@@ -156,7 +159,7 @@ func (c *Client) startCorrection(correct func()) {
 	})
 }
 
-// awaitLate gives the late responses and their corrections one more timeout, before the client closes its links.
+// awaitLate waits up to Config.Timeout for late responses and the refunds or charges that they cause, before Close disconnects.
 func (c *Client) awaitLate(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()

@@ -17,13 +17,13 @@ const notFound = "not_found"
 
 var errOutage = errors.New("no node has responded")
 
-// leaser is the part of a node, or of a connection to one, that looks after leases.
+// A leaser releases and renews the leases of concurrency limits. It is a node in this process, or a connection to a node.
 type leaser interface {
 	Release(ctx context.Context, m *tokenringv1.LeaseRequest) (*tokenringv1.LeaseResponse, error)
 	Renew(ctx context.Context, m *tokenringv1.LeaseRequest) (*tokenringv1.LeaseResponse, error)
 }
 
-// remote is the leaser at the end of a link.
+// remote is a leaser that calls a node over gRPC.
 type remote struct{ calls tokenringv1.LeaseClient }
 
 func (r remote) Release(ctx context.Context, m *tokenringv1.LeaseRequest) (*tokenringv1.LeaseResponse, error) {
@@ -156,7 +156,7 @@ func (c *Client) release(lease, loss string) {
 	}
 }
 
-// deferRelease returns a release for the backlog. It is harmless to repeat.
+// deferRelease returns a backlog entry that releases the lease after an outage. Releasing a lease twice is harmless.
 func (c *Client) deferRelease(lease, loss string) deferred {
 	return deferred{loss: loss, send: func() bool {
 		err := c.endLease(context.Background(), lease, leaser.Release)

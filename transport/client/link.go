@@ -24,12 +24,12 @@ const (
 	// maxMessage is the largest message that a node reads, in bytes. A larger one would end the stream, and
 	// with it all checks that wait for an answer there.
 	maxMessage = 1 << 20
-	// maxCheck has room for 16 limits with the longest names and keys.
+	// maxCheck bounds the bytes of limit names and keys in one check. It is enough for 16 limits with the longest names and keys.
 	maxCheck = 20 << 10
 	window   = 1 << 20 // HTTP/2 flow-control window for responses, in bytes
 
-	// Keepalive closes a silent connection after keepAlive + keepWaiting. So if a link is still up forgetAfter after its
-	// last failure, the node is alive and gets calls again.
+	// gRPC pings a connection that has been silent for keepAlive, and closes it if keepWaiting passes without a reply. forgetAfter
+	// is longer than both together. So a node that is still connected that long after a failure is alive, and gets calls again.
 	keepAlive   = 10 * time.Second
 	keepWaiting = 2 * time.Second
 	forgetAfter = 15 * time.Second
@@ -160,7 +160,7 @@ func (l *link) ask(ctx context.Context, within time.Duration, checks []Check, an
 		case answered[i]:
 			answers[at], decided = checks[at].answer(responses[i])
 		case unanswered(err):
-			answers[at] = Answer{} // clears an older node's error, which claims that nothing was taken
+			answers[at] = Answer{} // clears a "node too old" error from an earlier attempt, which claims that nothing was taken
 			if retracts && errors.Is(err, mux.ErrLate) && questions[i].Id != unsent {
 				g.abandoned = append(g.abandoned, abandoned{l, questions[i].Id, at, checks[at].takes()})
 			}
@@ -220,7 +220,7 @@ func (l *link) open(ctx context.Context) (*stream, error) {
 	}
 	l.hear()
 	l.setClock(0)
-	l.node.Store(nil) // there may be another node at this address
+	l.node.Store(nil) // after a reconnect, a different node may be at this address
 	return &stream{s, l, false}, nil
 }
 
@@ -269,7 +269,7 @@ func (s *stream) Recv() ([]*tokenringv1.CheckResponse, error) {
 	return r.GetResults(), nil
 }
 
-// tooLong returns an error for a check that is larger than maxCheck, which Send relies on.
+// tooLong returns an error for a check that is larger than maxCheck. stream.Send assumes that any one check fits into a message.
 func tooLong(c *Check) error {
 	size := len(c.Limit) + len(c.Key)*max(len(c.Limits), 1)
 	for _, texts := range [][]string{c.Limits, c.Keys} {

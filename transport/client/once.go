@@ -30,7 +30,7 @@ func limitsOf(c *Check) string {
 	return strings.Join(c.Limits, ",")
 }
 
-// find reports whether a check takes from a quota, and whether that is in shadow mode.
+// find reports whether the check's limits are known to be unsafe to retry, and whether they are in shadow mode (not enforced).
 func (q *quotas) find(c *Check) (found, shadowed bool) {
 	if all := q.shadowed.Load(); all != nil {
 		shadowed, found = (*all)[limitsOf(c)]
@@ -46,7 +46,7 @@ func isQuotaOrWindow(a Answer) bool {
 }
 
 func (q *quotas) learn(c *Check, a *Answer) {
-	// The period may be that of another limit in the check.
+	// Only a quota has a period. So a.Period reveals a quota in the check, even if the answer describes another of its limits.
 	if !keepsRepeats(*a) && a.Period == "" && !slices.ContainsFunc(a.Results(), keepsRepeats) {
 		return
 	}
@@ -76,8 +76,8 @@ func addDoubtful(doubtful []int, checks []Check, answers []Answer, open []int) [
 	return doubtful
 }
 
-// splitRepeatable divides the checks whose response was lost into those that are safe to retry and the rest. Call it
-// after their peeks are answered.
+// splitRepeatable divides the checks whose response was lost into those that are safe to retry and the rest. Call it after
+// the dry runs that were sent in their place are answered, since those show the kind of each limit.
 func (c *Client) splitRepeatable(checks []Check, answers []Answer, doubtful []int) (again, rest []int) {
 	for _, at := range doubtful {
 		if quota, _ := c.quotas.find(&checks[at]); quota || checks[at].Charge || answers[at].Err != nil {
@@ -90,8 +90,8 @@ func (c *Client) splitRepeatable(checks []Check, answers []Answer, doubtful []in
 	return again, rest
 }
 
-// withPeeks returns the checks, with those at the given indexes marked to be sent as dry runs. Their responses are read
-// as peeks, because a node of an older release treats a dry run as a peek.
+// withPeeks returns the checks, with those at the given indexes marked to be sent as dry runs, which take nothing. The
+// responses are read as peeks (reports of the tokens left), because that is all that an older node sends for a dry run.
 func withPeeks(checks []Check, places []int) []Check {
 	if len(places) > 0 {
 		checks = slices.Clone(checks)
@@ -102,8 +102,8 @@ func withPeeks(checks []Check, places []int) []Check {
 	return checks
 }
 
-// standIn returns the dry run that replaces a check whose response was lost. If the key's owner is late, a peek would
-// learn nothing, whereas a dry run gets the verdict of the replica.
+// standIn returns the dry run that replaces a check whose response was lost. If the node that owns the key does not respond in time,
+// a dry run still gets a verdict from the key's replica. A plain read of the bucket (a peek) would get none.
 func (c *Check) standIn() *Check {
 	dryRun := *c
 	dryRun.Look, dryRun.standsIn = false, false
@@ -114,7 +114,8 @@ func (c *Check) standIn() *Check {
 
 type bucketID struct{ limit, key string }
 
-// answerFromPeeks turns the answers to peeks into answers to the checks that the peeks have replaced.
+// answerFromPeeks decides the checks at the given indexes, whose responses were lost. On entry, answers has the results of
+// the peeks (read-only checks) that were sent in their place.
 func (c *Client) answerFromPeeks(checks []Check, answers []Answer, places []int) {
 	spent := map[bucketID]int64{} // tokens used by earlier checks of this call
 	for _, at := range places {
@@ -156,14 +157,14 @@ func (c *Client) answerFromPeek(check *Check, peek *Answer, spent map[bucketID]i
 	if denied >= 0 {
 		a = results[denied]
 	}
-	a.PausedFor, a.canPause = peek.PausedFor, peek.canPause // these cover all limits
+	a.PausedFor, a.canPause = peek.PausedFor, peek.canPause // the pause fields describe the whole check, not one limit
 	if peek.results != nil {
 		a.results = &results
 	}
 	return a
 }
 
-// inDoubt returns a degraded answer for the bucket of a peek.
+// inDoubt builds the answer to a check whose response was lost, from a later peek at its bucket. It is marked as Degraded.
 func inDoubt(peek *Answer, allowed, shadowed bool) Answer {
 	a := Answer{
 		Allowed: allowed || shadowed, ShadowDenied: !allowed && shadowed, Degraded: true,

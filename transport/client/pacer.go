@@ -17,16 +17,16 @@ type pacer struct {
 	buckets map[rateID]*lastSeen
 }
 
-// lastSeen is what the answers have shown of a bucket.
+// lastSeen is the client's estimate of a bucket, from the latest responses of the nodes.
 type lastSeen struct {
-	burst      int64         // 0 if the rate is not known; -1 if nothing is denied
+	burst      int64         // tokens in a full bucket; 0 if unknown; -1 if the key is unlimited or the limit is not enforced
 	fill       time.Duration // time to refill an empty bucket, or Never
 	full       time.Time     // when the bucket is full again
-	site       string        // the limit's colocate_with, or else its name
+	site       string        // the limit's colocate_with, or else its name; only limits with the same site can reserve together
 	neverLocks bool
 }
 
-// learn remembers the rates and the levels in an answer.
+// learn records how fast each bucket in an answer refills, and how full it is.
 func (p *pacer) learn(c *Check, a *Answer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -35,7 +35,7 @@ func (p *pacer) learn(c *Check, a *Answer) {
 	}
 }
 
-// mayLock reports whether a denial could begin a lockout, as far as answers have shown.
+// mayLock reports whether a denial could lock the key out. It assumes so until responses show that none of the limits has a lockout.
 func (p *pacer) mayLock(ids []rateID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -112,7 +112,7 @@ func (a *Answer) deny(limit string, burst int64, retry time.Duration) {
 // timesOf returns how long it takes to refill the whole bucket, and to refill cost tokens.
 func (b *lastSeen) timesOf(cost int64) (fill, worth time.Duration) {
 	if b.burst <= 0 || b.fill <= 0 {
-		return time.Second, time.Second // one call per second
+		return time.Second, time.Second // no refill rate is known, so pace at one call per second
 	}
 	return b.fill, time.Duration(float64(b.fill) / float64(b.burst) * float64(cost))
 }
@@ -134,7 +134,7 @@ func (p *pacer) update(id rateID, a *Answer) *lastSeen {
 		b = new(lastSeen)
 		p.buckets[id] = b
 	}
-	if a.Node == "" { // from Config.OnFailure
+	if a.Node == "" { // the answer comes from Config.OnFailure, and says nothing about the bucket
 		return b
 	}
 	b.site = cmp.Or(a.colocateWith, id.limit)

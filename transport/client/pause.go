@@ -25,7 +25,8 @@ func (c *Client) Pause(ctx context.Context, limit, key string, d time.Duration) 
 	return c.Check(ctx, Check{Limit: limit, Key: key, Pause: d, Look: true})
 }
 
-// longestHold bounds the time for which a client pauses itself, since it does not know max_pause.
+// longestHold bounds a pause that the client enforces itself because no node has confirmed it. The client does not know
+// the limit's max_pause, which is the usual bound.
 const longestHold = 10 * time.Minute
 
 // A heldPause is a pause that this client has requested and no owner has confirmed. It denies the key's checks,
@@ -87,8 +88,8 @@ func (c *Client) repeatHeldPauses(ctx context.Context, checks []Check) {
 
 // Nodes do not notify clients when a pause begins or ends, so waiting calls poll.
 const (
-	longestBlindSleep  = 250 * time.Millisecond // a reservation with a longer wait peeks before its start
-	peekLead           = 100 * time.Millisecond // how early that peek is sent, and how long it may delay the start
+	longestBlindSleep  = 250 * time.Millisecond // a call that sleeps longer checks for a new pause before it proceeds
+	peekLead           = 100 * time.Millisecond // how early that check is sent, and how long it may delay the call
 	longestPausedSleep = 5 * time.Second        // longest polling interval of a call that waits for a pause to end
 )
 
@@ -122,7 +123,7 @@ type pauses struct {
 }
 
 type knownPause struct {
-	end     time.Time // counted from when the request was sent, so that only rounding can make it too late
+	end     time.Time // the request's send time plus PausedFor, so that network delay cannot lengthen the pause
 	learned time.Time
 }
 
@@ -248,13 +249,13 @@ func (p *pauses) latest(c *Check) (at int, end time.Time) {
 	return at, end
 }
 
-// notBefore is earliestStart for the limits and the key of a queue in the waitlist.
+// notBefore returns the earliest time at which the calls in a waitlist queue may proceed, given the known pauses of their key.
 func (p *pauses) notBefore(line waitlist.Line) time.Time {
 	return p.earliestStart(&Check{Limits: strings.Split(line.Limit, ","), Key: line.Key})
 }
 
-// earliestStart returns the earliest start time of a check that is not inside a pause. Nodes round a pause up to milliseconds,
-// so the first reservation after it can seem to start that much too early.
+// earliestStart returns when the known pauses of a check's buckets end, minus a millisecond. Nodes round a pause up to
+// milliseconds, so without that margin the first reservation after a pause could seem to start inside it.
 func (p *pauses) earliestStart(c *Check) time.Time {
 	_, end := p.latest(c)
 	return end.Add(-time.Millisecond)

@@ -40,7 +40,8 @@ func (c *Client) Settle(ctx context.Context, check Check, a *Answer, limit strin
 		return part, nil
 	}
 	settlement := Check{Limit: limit, Key: check.keyAt(at), Cost: due}
-	if check.AnchorDay != 0 && check.size() > 1 { // AnchorDay may be valid only for another of the limits, so send all, the others with cost 0
+	// A node rejects AnchorDay unless some limit of the check has an anchor_day. So send all limits, the others with a cost of 0.
+	if check.AnchorDay != 0 && check.size() > 1 {
 		settlement = Check{Limits: check.Limits, Key: check.Key, Keys: check.Keys, Costs: make([]int64, check.size())}
 		settlement.Costs[at] = due
 	}
@@ -48,11 +49,13 @@ func (c *Client) Settle(ctx context.Context, check Check, a *Answer, limit strin
 	if due < 0 {
 		settlement.Period = part.Period
 	}
-	settlement.Charge = settlement.Period == "" // a quota has no reservations, so a plain refund suffices
+	// Charge makes a refund count even while other callers hold reservations. A refund to a quota (Period is set) does not
+	// need that, since quotas have no reservations.
+	settlement.Charge = settlement.Period == ""
 	return c.Check(ctx, settlement)
 }
 
-// refund returns the tokens that an allowed check has certainly taken. Its slots stay held.
+// refund gives back the tokens that an allowed check has certainly taken. It does not release slots of concurrency limits.
 func (c *Client) refund(check *Check, a *Answer) {
 	for _, r := range refundsOf(check, a) {
 		c.settle(r)
@@ -94,5 +97,6 @@ func (a *Answer) tookTokens() bool {
 	if a.Lease != "" || a.Degraded && a.Period == "" {
 		return false
 	}
-	return !a.ShadowDenied || a.Used > a.Burst // after a shadow denial, only a quota that counts beyond its limit has taken tokens
+	// A limit in shadow mode takes nothing from a check that it would have denied, unless it is a quota that counts excess usage.
+	return !a.ShadowDenied || a.Used > a.Burst
 }

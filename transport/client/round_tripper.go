@@ -49,7 +49,7 @@ func (t *roundTripper) RoundTrip(r *http.Request) (*http.Response, error) {
 		return t.base().RoundTrip(r)
 	}
 	a, err := t.client.WaitCheck(r.Context(), check)
-	defer t.client.keep(&check, &a)() // an older node does not refuse a concurrency limit
+	defer t.client.keep(&check, &a)() // releases the slot if an older node has accepted a concurrency limit here
 	if err != nil {
 		if r.Body != nil {
 			_ = r.Body.Close() // the error of the wait is more useful
@@ -96,7 +96,7 @@ func pauseAfter(r *http.Response) time.Duration {
 	switch r.StatusCode {
 	case http.StatusTooManyRequests:
 		return retryAfter(r.Header, defaultPause)
-	case http.StatusServiceUnavailable: // without a time, it may be the failure of a single server
+	case http.StatusServiceUnavailable: // a 503 without a retry time causes no pause: only one server may have failed
 		return retryAfter(r.Header, 0)
 	}
 	return 0

@@ -22,7 +22,7 @@ import (
 // Direct routing sends all checks of a hot key to one node. If that node responds much more slowly than round-robin
 // calls do, the client returns to round-robin.
 
-// routes is what the client knows about owners. It never changes, so all checks of a call use the same one.
+// routes is an immutable snapshot of which node owns each partition of the keys. All checks of a call use the same snapshot.
 type routes struct {
 	owners      [ring.Partitions]*link // nil if the owner is unknown or has no link
 	colocations map[string]string      // the colocate_with of each limit whose last response had one
@@ -31,7 +31,7 @@ type routes struct {
 // mostColocations bounds routes.colocations, which would otherwise keep the entries of deleted limits for ever.
 const mostColocations = 4096
 
-// placementOf returns the name that, together with a key, gives the partition of a limit's bucket.
+// placementOf returns the name that is hashed with a key to find its partition: the limit's colocate_with, or else its own name.
 func (r *routes) placementOf(limit string) string {
 	if r == nil {
 		return limit
@@ -58,7 +58,8 @@ type router struct {
 	turns  pace          // latency of round-robin calls
 }
 
-// explores is how often, in calls, the client tries the slower of direct and round-robin routing, to measure it again.
+// explores makes one call in this many use the routing mode (direct to the owner, or round-robin) that is not
+// preferred at the moment, so that the latency of both stays known.
 const explores = 64
 
 // A pace is an exponentially weighted moving average of latency, in nanoseconds.
@@ -94,7 +95,8 @@ func (c *Client) linkOf(l *link) *link {
 	return l
 }
 
-// learn records the owner that a response names. A response without a bucket names the node that was called, so it sets no route.
+// learn records the node that has decided a check as the owner of the key's partition, so that later checks go there
+// directly. It skips a response that involves no bucket, which only names the node that was called.
 func (c *Client) learn(a *Answer, asked *link) {
 	links := c.allLinks()
 	if len(links) == 1 || a.Err != nil {

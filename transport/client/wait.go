@@ -91,7 +91,7 @@ func (c *Client) WaitCheck(ctx context.Context, check Check) (Answer, error) {
 	}
 }
 
-// waitOnce gets a start time, and sleeps until then.
+// waitOnce reserves the tokens, and sleeps until they may be used.
 func (w *waiter) waitOnce(ctx context.Context) (Answer, error) {
 	w.ticket = nil
 	a, err := w.reserve(ctx)
@@ -131,11 +131,11 @@ func ratesOf(c *Check) (ids []rateID) {
 type waiter struct {
 	c     *Client
 	check Check
-	ids   []rateID // see ratesOf
+	ids   []rateID // the buckets from which the check takes tokens, sorted by limit
 	// bounded is the caller's context with MaxWait as its timeout. It bounds the sleeps, but must not abort a check.
 	bounded context.Context
-	endTurn func()           // nil unless it is the turn of this waiter
-	ticket  *waitlist.Ticket // nil until it has a start time to wait for
+	endTurn func()           // lets the next caller for these buckets check; nil unless this waiter holds the turn
+	ticket  *waitlist.Ticket // the call's entry in the waitlist; nil until it has a reservation to wait for
 	began   time.Time
 	queued  bool // the call has had to queue, so Client.cancelled records its cancellation
 }
@@ -156,7 +156,8 @@ func (w *waiter) line(a *Answer) (line waitlist.Line, costs []int64) {
 	return line, costs
 }
 
-// standby turns a denial into a reservation, if another caller has abandoned one.
+// standby tries to give a denied call a reservation that another caller has abandoned. If there is one, it changes the
+// answer to allowed and returns true.
 func (w *waiter) standby(a *Answer, within time.Duration) bool {
 	if a.Degraded || a.Locked {
 		return false
@@ -179,7 +180,8 @@ func (w *waiter) standby(a *Answer, within time.Duration) bool {
 	return true
 }
 
-// await returns at the start time or when ctx ends, with the error of ctx. If peeks is set, it looks for a pause first.
+// await sleeps until the reserved tokens may be used or ctx ends, and returns the error of ctx. If peeks is set, it also
+// checks shortly before the end whether the key has been paused.
 func (w *waiter) await(ctx context.Context, peeks bool) error {
 	if w.ticket == nil {
 		return ctx.Err()
@@ -208,8 +210,8 @@ func (w *waiter) sleepUntilDue(ctx context.Context, alarm <-chan time.Time) bool
 	return false
 }
 
-// sleepAndPeek sleeps until the ticket is due, and peeks for a pause shortly before. If the ticket takes over an
-// abandoned reservation and is due early, the peek happens at that moment.
+// sleepAndPeek sleeps until the reserved tokens may be used. Shortly before, it asks a node whether the key has been
+// paused. If the call takes over another caller's earlier reservation and wakes early, it asks at that moment.
 func (w *waiter) sleepAndPeek(ctx context.Context) {
 	isDue := w.sleepUntilDue(ctx, time.After(time.Until(w.ticket.Start())-peekLead))
 	if ctx.Err() != nil {
@@ -229,8 +231,8 @@ func (w *waiter) sleepAndPeek(ctx context.Context) {
 // reserve repeats the check until it is allowed.
 func (w *waiter) reserve(ctx context.Context) (Answer, error) {
 	defer w.leave()
-	// Queue behind the denied callers, which callers in a loop would otherwise starve. A call skips the queue if its
-	// deadline is near or its check may be invalid, so that it can fail at once.
+	// Queue behind the callers that were already denied. Otherwise a caller in a tight loop would take each new token before them. A
+	// call skips the queue if its deadline is near or its check may be invalid, so that it can fail at once.
 	othersWait := w.c.turns.longest(w.ids) > 0
 	if othersWait && timeLeft(w.bounded) > longestTurn && w.c.pacer.isPossible(&w.check) {
 		if err := w.takeTurn(); err != nil {
@@ -239,7 +241,8 @@ func (w *waiter) reserve(ctx context.Context) (Answer, error) {
 	}
 	for denials := 1; ; denials++ {
 		patience := w.c.cancelled.patience(w.ids, time.Since(w.began), timeLeft(w.bounded))
-		horizon := max(patience-time.Since(w.began), 0) / 2 // the other half is for slow responses and late timers
+		// Reserve at most halfway to the predicted cancellation. The other half is a margin for slow responses and late timers.
+		horizon := max(patience-time.Since(w.began), 0) / 2
 		within := reservable(ctx, min(timeLeft(w.bounded), bucket.LongestWait))
 		asked := within
 		if horizon < within && !w.c.pacer.mayLock(w.ids) {
@@ -303,7 +306,7 @@ func (w *waiter) backOff(denial *Answer, denials int, patience time.Duration) er
 	if denial.PausedFor > 0 {
 		delay = min(delay, longestPausedSleep-rand.N(time.Second))
 	}
-	if patience != forever { // this call will probably be cancelled, so newer calls go first until that time has passed
+	if patience != forever { // this call will probably be cancelled before it gets tokens, so let newer calls go first
 		w.queued = true
 		w.leave()
 		return sleep(w.bounded, min(delay, outlived(outlived(patience))-time.Since(w.began), longestPausedSleep))
@@ -347,8 +350,8 @@ func (w *waiter) leave() {
 	}
 }
 
-// reservable shortens a wait so that it ends before the deadline of ctx. It leaves time for the round trip: under overload
-// most reservations are as long as they may be, and their tokens would be lost.
+// reservable shortens a wait so that it ends before the deadline of ctx, with a margin for the round trip. Under overload,
+// most reservations use the whole wait. Without the margin, their callers would time out and waste the reserved tokens.
 func reservable(ctx context.Context, wait time.Duration) time.Duration {
 	left := max(timeLeft(ctx), 0)
 	return min(wait, left-min(left/10, 50*time.Millisecond))
