@@ -49,8 +49,7 @@ func Weigh(data []byte, message any) error {
 	return shapeOf(m.ProtoReflect().Descriptor()).weigh(data, &left)
 }
 
-// A shape describes the fields of a message, by their numbers. It leaves out fields that take no memory
-// beside the message itself.
+// A shape says how much memory each field of a message takes when decoded, by field number. It has only nested messages and lists.
 type shape map[protowire.Number]part
 
 type part struct {
@@ -58,7 +57,7 @@ type part struct {
 	inner shape // fields of the value if it is a message, otherwise nil
 }
 
-var shapes sync.Map // by the full names of the messages
+var shapes sync.Map // caches the shape of each message type, by its full name
 
 func shapeOf(d protoreflect.MessageDescriptor) shape {
 	if s, ok := shapes.Load(d.FullName()); ok {
@@ -68,7 +67,7 @@ func shapeOf(d protoreflect.MessageDescriptor) shape {
 	for i := range d.Fields().Len() {
 		f := d.Fields().Get(i)
 		switch kind := f.Kind(); {
-		case f.Message() == d: // the results of a CheckResponse
+		case f.Message() == d: // a message that contains its own type, as CheckResponse does; recursing would never end
 			s[f.Number()] = part{messageSize, s}
 		case f.Message() != nil:
 			s[f.Number()] = part{messageSize, shapeOf(f.Message())}
