@@ -127,7 +127,8 @@ func (c *Limiter) admit(nc net.Conn) *conn {
 	})}
 }
 
-// isPointer reports whether an address can be a key of Limiter.capped. Those of other listeners may not be comparable.
+// isPointer reports whether addr is of a known pointer type, and so can be a key of the map Limiter.capped. Other
+// implementations of net.Addr may not be comparable, and would panic there.
 func isPointer(addr net.Addr) bool {
 	switch addr.(type) {
 	case *net.TCPAddr, *net.UnixAddr:
@@ -167,7 +168,7 @@ func (c *Limiter) Enter(peer netip.Addr) (leave func(), ok bool) {
 // A seat records how one open connection is counted.
 type seat struct {
 	from   netip.Prefix
-	capped bool // it is counted in Limiter.from
+	capped bool // set if the connection counts towards the per-address cap, in Limiter.from
 }
 
 // enter counts a connection, or returns nil if that would exceed the total or the per-address cap.
@@ -202,7 +203,7 @@ func (c *Limiter) leave(s *seat) {
 	c.uncap(s)
 }
 
-// uncap takes a seat out of the count of its address. The caller holds the lock.
+// uncap stops counting a connection towards the per-address cap. The caller holds the lock.
 func (c *Limiter) uncap(s *seat) {
 	if !s.capped {
 		return
