@@ -94,14 +94,14 @@ func (c *call) statusOf(d *descriptor, f *figures) *descriptorStatus {
 	return st
 }
 
-// shadowOverLimit is the field shadow_over_limit, number 6 of a status, with the value true. The published types do
-// not have it yet.
+// shadowOverLimit is the protobuf encoding of shadow_over_limit = true, field 6 of a descriptor's status. It is encoded
+// here because Envoy's published Go types do not have that field yet.
 var shadowOverLimit = protowire.AppendVarint(protowire.AppendTag(nil, 6, protowire.VarintType), 1)
 
 // untilReset returns the seconds until the period of a limit ends, at least 1.
 func (c *call) untilReset(d *descriptor) int64 {
 	left := d.answer.ResetAfter
-	if d.rule.Requests == 0 { // a limit of 0 has no bucket
+	if d.rule.Requests == 0 { // a limit of 0 has no bucket to report a reset time, so compute the end of its period
 		one, _ := bucket.NewQuota(1, c.service.periodOf(d.rule, d.multiple))
 		_, end := one.Period(time.Now())
 		left = time.Until(end)
@@ -109,8 +109,8 @@ func (c *call) untilReset(d *descriptor) int64 {
 	return max(1, request.InUnits(left, time.Second))
 }
 
-// denied reports whether the request is over a limit. Limits in quota mode deny it only if every group of them is
-// exhausted: see quotaGroups.
+// denied reports whether the request is over a limit. Rules with quota_mode are grouped by backend (see quotaGroups), and
+// deny the request only if every backend has an exhausted limit.
 func (c *call) denied(statuses []*descriptorStatus) bool {
 	for i, st := range statuses {
 		if st.GetCode() == over && !c.inQuotaMode(&c.asked[i]) {

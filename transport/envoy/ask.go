@@ -21,7 +21,8 @@ import (
 // A Limiter decides checks, as node.Node does.
 type Limiter interface {
 	CheckWithin(ctx context.Context, budget time.Duration, checks []node.Check, answers []node.Answer)
-	// SetOthers registers the names of inline limits, so that each gets its own metrics.
+	// SetOthers registers the names of limits that are not in the limits file, here Envoy's rules, so that each gets its
+	// own metrics.
 	SetOthers(names []string)
 }
 
@@ -31,7 +32,7 @@ type call struct {
 	rules   *ruleSet
 	domain  string
 	asked   []descriptor
-	entries []rules.Entry // of all descriptors
+	entries []rules.Entry // the key-value pairs of all descriptors, in one slice
 	order   []int         // checks[i] is for asked[order[i]]
 	checks  []node.Check
 	answers []node.Answer
@@ -39,7 +40,7 @@ type call struct {
 
 type bucketID struct{ name, key string }
 
-// A descriptor is one part of a call, with its rule.
+// A descriptor is one list of key-value pairs in Envoy's request, such as user=ann, with the rule that limits it.
 type descriptor struct {
 	*ratelimitv3.RateLimitDescriptor
 	entries  []rules.Entry
@@ -121,8 +122,8 @@ func (c *call) findRule(d *descriptor) error {
 
 // countHits sets the number of hits, which is that of the whole request unless the descriptor has its own.
 //
-// Only the default of one hit is certain to precede the work. Any other number may be a cost that Envoy reports
-// afterwards, ignoring the verdict, so it counts as already spent.
+// Envoy can also report a cost after it has served a request, and then ignores the verdict. Any number but the default of
+// one hit may be such a report. So it is marked as spent, and is charged even if it exceeds the limit.
 func (d *descriptor) countHits(all uint32) {
 	d.hits, d.spent = int64(max(all, 1)), all > 1
 	if own := d.GetHitsAddend(); own != nil {
@@ -225,7 +226,7 @@ func (c *call) chooseJoint() {
 		id := bucketID{d.terms.bucket, d.key}
 		if first := buckets[id]; first == nil {
 			d.joint, buckets[id] = true, d
-		} else if first.terms.limit == d.terms.limit { // limit overrides in the request may differ
+		} else if first.terms.limit == d.terms.limit { // an override in the request can give the same bucket another limit
 			d.first, first.more = first, first.more+d.hits
 		} else {
 			d.late = true

@@ -53,19 +53,19 @@ type Config struct {
 	// Certified returns an error if a client certificate does not authorize gRPC calls. If it is set, Callers does not apply to gRPC.
 	Certified func(tls.ConnectionState) error
 
-	ResponseHeaders Headers // for the client
-	RequestHeaders  Headers // for the backend
+	ResponseHeaders Headers // rate limit headers that Envoy adds to its response to the client
+	RequestHeaders  Headers // rate limit headers that Envoy adds to the request to the backend
 	PerUnit         bool    // adds headers for each unit too, such as RateLimit-Limit-Minutes
 	Metadata        bool    // sends the checked descriptors to Envoy as dynamic metadata
 
 	Shadow        bool    // no request is denied
-	Quota         bool    // all rules are in quota mode
+	Quota         bool    // sets quota_mode on all rules: see rules.Descriptor.Quota
 	CalendarMonth bool    // months are those of the calendar in UTC, not 30 days
 	NearRatio     float64 // fraction of a limit above which hits count as near the limit; 0.8 by default
-	// UnreadyWithoutRules keeps the node from being ready while it has no domain.
+	// UnreadyWithoutRules makes the node report that it is not ready until the rules of at least one domain are loaded.
 	UnreadyWithoutRules bool
 
-	// The node sets what follows.
+	// The fields below are not user settings. The node that runs the service fills them in.
 	Limiter  Limiter
 	Identity *identity.Resolver
 	Queue    *fairqueue.Queue      // where large requests wait for their turn; may be nil
@@ -98,7 +98,7 @@ type ruleSet struct {
 	*rules.Set
 	terms  map[*rules.Rule]*terms
 	byName map[string]*terms // the limited rules that have their own name in metrics
-	// twins groups the rules that have the same bucket name and limit, and gives each an index in its group.
+	// twins numbers the rules that have the same bucket name and limit, so that the store can tell them apart: see Service.Twins.
 	twins map[twinID]map[*rules.Rule]int
 }
 

@@ -48,7 +48,8 @@ func (s *Service) ShouldRateLimit(ctx context.Context, r *rlsv3.RateLimitRequest
 	return s.serve(&in, r, func() error { return in.wait(proto.Size(r)) })
 }
 
-// An incoming is a request that waits in the fair queue before Decode decodes it. Other codecs see only the embedded request.
+// An incoming wraps a request so that Decode can wait for a turn in the fair queue before it decodes the message. A gRPC
+// codec that does not call Decode treats it as a plain RateLimitRequest.
 type incoming struct {
 	rlsv3.RateLimitRequest
 	ctx  context.Context // of the call

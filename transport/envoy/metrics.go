@@ -13,7 +13,7 @@ import (
 const (
 	mostNames   = 1000
 	longestName = 200 // bytes
-	// otherRules is the name of the rules beyond the first mostNames.
+	// otherRules is the label that all further rules share, once mostNames rules have a label of their own.
 	otherRules = "envoy:others"
 )
 

@@ -41,7 +41,7 @@ func (s *Service) WriteRules(to io.Writer) error {
 // JSON answers a request over HTTP, whose body is a RateLimitRequest in JSON.
 func (s *Service) JSON(ctx context.Context, from identity.Evidence, body []byte) (code int, mediaType string, answer []byte) {
 	var turn fairqueue.Turn
-	defer turn.End() // hold the turn while encoding too, which costs as much as decoding
+	defer turn.End() // keep the turn in the fair queue while encoding the response, which costs as much as decoding
 	m, err := s.fromJSON(ctx, from, body, &turn)
 	s.metrics.countError(err)
 	switch {

@@ -34,7 +34,7 @@ func (s *Service) termsOf(r *rules.Rule, multiple uint32) *terms {
 	if multiple > 1 {
 		t.bucket = fmt.Sprintf("envoy %d %vs", multiple, r.Unit)
 	}
-	// The unit is valid, so only a limit of 0 can fail, and that needs no quota.
+	// NewQuota can fail only for 0 requests, since the unit is valid. The zero Limit is right for such a rule, which denies all.
 	t.limit, _ = bucket.NewQuota(int64(r.Requests), s.periodOf(r, multiple))
 	return t
 }
