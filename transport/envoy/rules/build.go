@@ -30,7 +30,7 @@ func New(domains []*Domain, merge bool) (*Set, error) {
 			s.order = append(s.order, b.to)
 		} else if !merge {
 			b.fault(from.Line, "domain", "%.40q has rules in %v too: expected them in one file, or MERGE_DOMAIN_CONFIG=true", from.Name, b.to.written)
-			b.to = &domain{} // still validate the duplicate's rules
+			b.to = &domain{} // a throwaway domain, so that the rules of the duplicate are still validated
 		}
 		b.level(&b.to.top, from.Descriptors, branch{path: from.Name, field: "descriptors"})
 		if len(b.faults) > 0 {
@@ -47,16 +47,16 @@ func New(domains []*Domain, merge bool) (*Set, error) {
 type builder struct {
 	from   *Domain
 	to     *domain
-	left   int // bytes that paths may still take
+	left   int // bytes of the budget maxPaths that are left for further Rule.Path strings
 	faults []limits.Fault
 }
 
 // A branch is what nested descriptors inherit from their ancestors.
 type branch struct {
-	path     string   // as in Rule
+	path     string   // Rule.Path up to this level, such as shop.tenant
 	field    string   // location in the file, such as descriptors[0].descriptors
-	patterns []string // as in Rule, but never nil below the top
-	shares   bool     // whether one of the patterns is not ""
+	patterns []string // Rule.Patterns up to this level, with one element per ancestor even if all are ""
+	shares   bool     // set if an ancestor has share_threshold, so that one of the patterns is not ""
 }
 
 func (b *builder) fault(line int, field, format string, args ...any) {

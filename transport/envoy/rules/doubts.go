@@ -8,10 +8,11 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// This file finds values that the reference server accepts, but that probably lack the intended effect. They keep
-// their meaning and get a warning. An unset variable in a template is the usual cause of an empty one.
+// This file warns of values that envoyproxy/ratelimit accepts, but that are probably mistakes, such as a value that an
+// unset template variable has left empty. A warning does not change how the value is interpreted.
 
-// doubtValue warns of a descriptor's value that was left blank. Generators write "" or null on purpose.
+// doubtValue warns if nothing follows "value:" in a descriptor. An explicit "" or null gets no warning, since config
+// generators write those on purpose.
 func (p *parser) doubtValue(n *yaml.Node, path string) {
 	if n != nil && isAbsent(n) && n.Value == "" {
 		p.warn(n, path, "is empty, so the descriptor matches every value of its key: set a value, or remove the field")

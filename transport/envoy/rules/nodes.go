@@ -22,7 +22,7 @@ func (p *parser) fields(n *yaml.Node, path string, here []string) fields {
 	if n.Kind != yaml.MappingNode {
 		value := shown(n)
 		if path == "" {
-			value = "" // do not quote the file: it may be a token or key file, given by mistake
+			value = "" // keep the content out of the error: this may be a token or key file, given by mistake
 		}
 		p.fault(n, path, "%sis not a mapping: expected %s", value, strings.Join(here, ", "))
 		return nil

@@ -17,10 +17,10 @@ import (
 	"github.com/tokenring/tokenring/node/limits"
 )
 
-// Bounds of a file. A ConfigMap of Kubernetes has at most 1 MiB.
+// Bounds on a rules file. maxBytes is well above the 1 MiB that a Kubernetes ConfigMap can hold.
 const (
 	maxBytes    = 4 << 20
-	maxRepeated = 4 << 20 // bytes that aliases may add, with nodeBytes for each value
+	maxRepeated = 4 << 20 // bytes that expanding YAML aliases may add; each value counts nodeBytes extra
 	nodeBytes   = 16
 	maxNested   = 100 // nesting depth of lists and mappings; a level of descriptors takes two
 	maxFaults   = 1000
@@ -62,11 +62,11 @@ func fileError(file string, faults []limits.Fault) error {
 	return &limits.FileError{File: file, Faults: faults}
 }
 
-// A parser reads YAML nodes, since only they know their lines.
+// A parser walks the yaml.Node tree instead of decoding into structs, since errors need the line numbers that only nodes have.
 type parser struct {
 	faults   []limits.Fault
 	warnings []limits.Fault
-	left     int  // bytes that aliases may still add
+	left     int  // bytes that expanding YAML aliases may still add, out of maxRepeated
 	isJSON   bool // parsed as JSON, so all strings were quoted, although the nodes' Style does not show it
 }
 
@@ -85,7 +85,7 @@ func (p *parser) fault(n *yaml.Node, field, format string, args ...any) {
 	p.faults = append(p.faults, limits.Fault{Line: n.Line, Field: strings.TrimPrefix(field, "."), Message: fmt.Sprintf(format, args...)})
 }
 
-// warn notes what the reference server accepts, though it is probably a mistake.
+// warn records a warning about something that envoyproxy/ratelimit accepts, but that is probably a mistake.
 func (p *parser) warn(n *yaml.Node, field, message string) {
 	if len(p.warnings) < maxWarnings {
 		p.warnings = append(p.warnings, limits.Fault{Line: n.Line, Field: strings.TrimPrefix(field, "."), Message: message})

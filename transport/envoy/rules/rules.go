@@ -59,7 +59,7 @@ func ParseUnit(name string) (Unit, bool) {
 // A Domain has the rules of one domain as an operator has written them.
 type Domain struct {
 	Source      string // the file or the server that they come from, for errors
-	Line        int    // of the name; 0 if there is none
+	Line        int    // line of the domain's name in the file; 0 if there is none
 	Name        string
 	Descriptors []Descriptor
 	Warnings    []limits.Fault // about what is valid, but probably a mistake

@@ -57,7 +57,7 @@ func (s *Set) Has(domain string) bool { return s.domains[domain] != nil }
 // Domains returns how many domains there are.
 func (s *Set) Domains() int { return len(s.domains) }
 
-// Warnings returns what is valid in the files, but probably a mistake. Each has one fault.
+// Warnings returns what is valid in the files, but probably a mistake. Each FileError holds a single warning.
 func (s *Set) Warnings() []*limits.FileError { return s.warnings }
 
 // Match returns the rule that limits a descriptor, or nil if none does. It takes the first match at each level, and
