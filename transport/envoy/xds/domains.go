@@ -87,7 +87,7 @@ func addUnknown(d *rules.Descriptor, fields []byte) error {
 			if d.Metadata == nil {
 				d.Metadata = &structpb.Struct{}
 			}
-			// Protobuf merges the occurrences of a message field.
+			// The metadata field may occur several times in the encoding. Protobuf requires that the occurrences are merged.
 			if err := (proto.UnmarshalOptions{Merge: true}).Unmarshal(text, d.Metadata); err != nil {
 				return fmt.Errorf("read metadata of descriptor %q: %w", d.Key, err)
 			}

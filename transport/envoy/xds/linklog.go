@@ -15,8 +15,8 @@ type linkLog struct {
 	doubt   bool   // the previous stream ended without a response
 }
 
-// opened notes that there is a stream. The server may have no rules yet, so this counts as a connection, unless the
-// last stream ended without a response.
+// opened logs a new stream as connected without waiting for a response, since a server that has no rules yet sends none.
+// If the previous stream ended without a response, that log line waits for the first response instead.
 func (l *linkLog) opened() {
 	l.silent = true
 	if !l.doubt {
@@ -40,7 +40,7 @@ func (l *linkLog) connected() {
 // lost notes that the connection has ended or could not be opened.
 func (l *linkLog) lost(err error, next time.Duration) {
 	trouble := strings.Map(func(r rune) rune {
-		if '0' <= r && r <= '9' { // some errors contain the local port, which is another one each time
+		if '0' <= r && r <= '9' { // compare errors without digits: some contain the local port, which changes each time
 			return -1
 		}
 		return r

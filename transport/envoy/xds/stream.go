@@ -78,7 +78,7 @@ func (c *Client) connect(ctx context.Context) (answered bool, err error) {
 
 // receive takes rules until the stream ends.
 func (c *Client) receive(s stream) (answered bool, err error) {
-	refusals := 0 // since the last set that was accepted
+	refusals := 0 // rule updates that were rejected since the last accepted one
 	for {
 		r, err := s.Recv()
 		if err != nil {

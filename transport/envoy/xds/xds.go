@@ -38,7 +38,7 @@ type Config struct {
 	TLS *tls.Config
 
 	NodeID   string            // the xDS node id, by which the server selects the rules
-	Metadata map[string]string // of the node; may be nil
+	Metadata map[string]string // the xDS node metadata, sent along with NodeID; may be nil
 	Headers  map[string]string // are sent with the call; may be nil
 
 	// Apply puts the complete set of rules into force, which may be empty. If it returns an error, the server is told
@@ -129,7 +129,7 @@ func (c *Client) run() {
 	}
 }
 
-// pause returns false if the context ends first.
+// pause sleeps for d. It returns false if ctx ends first.
 func pause(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
