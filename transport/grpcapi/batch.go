@@ -25,7 +25,7 @@ type batchMemory struct {
 // not read its responses could pin a large buffer with each small batch.
 var batchMemories [bits.UintSize]sync.Pool
 
-// newBatchMemory returns empty messages for so many checks.
+// newBatchMemory returns empty request and response messages for the given number of checks, from a pool if possible.
 func newBatchMemory(checks int) *batchMemory {
 	n := bits.Len(uint(max(checks, 1) - 1))
 	m, ok := batchMemories[n].Get().(*batchMemory)
@@ -87,7 +87,7 @@ func (r *batchRequest) decode(data []byte, count int) error {
 	return nil
 }
 
-// A checkRequest is a CheckRequest with the values that its Key and Cost point to.
+// A checkRequest is a CheckRequest plus storage for its pointer fields Key and Cost, which saves their allocations.
 type checkRequest struct {
 	tokenringv1.CheckRequest
 	key  string

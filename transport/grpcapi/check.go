@@ -80,12 +80,12 @@ func (s *Server) decide(
 	return s.decideInto(ctx, waited, client, checks, make([]tokenringv1.CheckResponse, len(checks)))
 }
 
-// decideInto is decide with an empty message for the response to each check.
+// decideInto is like decide, but writes the responses into messages, which must have one empty element per check.
 func (s *Server) decideInto(
 	ctx context.Context, waited time.Duration, client identity.Client, checks []*tokenringv1.CheckRequest, messages []tokenringv1.CheckResponse,
 ) (results []*tokenringv1.CheckResponse) {
 	results = make([]*tokenringv1.CheckResponse, len(checks))
-	defer s.gate.Recover(func(e *request.Error) { // a stream calls this on another goroutine, where nothing else recovers
+	defer s.gate.Recover(func(e *request.Error) { // for a stream, this runs on a worker goroutine with no other panic handler
 		s.tracer.Span(ctx).Fail(e)
 		for i, m := range checks {
 			results[i] = &tokenringv1.CheckResponse{Id: m.GetId(), Error: errorOf(e)}
@@ -93,7 +93,7 @@ func (s *Server) decideInto(
 	})
 	a := askeds.Get().(*asked)
 	defer a.drop()
-	recorded := 0 // refused checks
+	recorded := 0 // refused checks that were reported to the refusal monitor, at most admission.MaxRecorded
 	for i, m := range checks {
 		results[i] = &messages[i]
 		results[i].Id, results[i].DryRun = m.GetId(), m.GetDryRun()
@@ -172,7 +172,7 @@ func readRequest(r *request.Request, m *tokenringv1.CheckRequest) error {
 	r.Keys = m.Keys
 	r.Costs = m.Costs
 	if len(m.Costs) > 0 && m.GetCost() == 0 {
-		r.Cost = nil // clients send this 0 for older nodes, which ignore costs and then only peek
+		r.Cost = nil // clients send a cost of 0 only so that an older node, which ignores Costs, takes nothing
 	}
 	return useDryRunCost(r, m)
 }

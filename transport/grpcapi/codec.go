@@ -42,7 +42,8 @@ func (s *Server) receive(ctx context.Context, recv func(any) error, message any)
 	return in.turn, nil
 }
 
-// messages is the codec of the server: codec.Proto with special cases for incoming, batchResponse and the messages of a guest.
+// messages is the server's gRPC codec. It extends codec.Proto with special cases for the types incoming and batchResponse,
+// and for the messages of another service on the same port (guest).
 type messages struct {
 	codec.Proto
 	guest *Guest

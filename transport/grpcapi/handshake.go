@@ -23,10 +23,10 @@ func (w watchedTLS) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInf
 	return &watchedConn{Conn: secured}, info, nil
 }
 
-// A watchedConn reports whether the caller sends anything after the handshake.
+// A watchedConn tells the TLS handshake monitor whether the first read after the handshake succeeds.
 type watchedConn struct {
 	net.Conn
-	begun bool // only one goroutine reads at a time
+	begun bool // set by the first Read; needs no lock, since only one goroutine reads at a time
 }
 
 func (c *watchedConn) Read(into []byte) (int, error) {

@@ -38,7 +38,7 @@ func lease(err error) (*tokenringv1.LeaseResponse, error) {
 	return new(tokenringv1.LeaseResponse), nil
 }
 
-// isLeaseMethod reports whether a method takes a lease, and so needs no token.
+// isLeaseMethod reports whether a method releases or renews a lease. It then needs no bearer token: the lease is the credential.
 func isLeaseMethod(name string) bool {
 	return name == tokenringv1.RateLimitService_Release_FullMethodName || name == tokenringv1.RateLimitService_Renew_FullMethodName
 }

@@ -101,7 +101,8 @@ type Guest struct {
 	Decode func(data []byte, message any) (known bool, err error)
 }
 
-// A colocator is a limiter that knows the colocate_with of its limits, as node.Node does. Clients need it to find an owner.
+// A colocator returns a limit's colocate_with, as node.Node does: the name of another limit with whose buckets its own are
+// placed. Clients need that name to work out which node owns a key.
 type colocator interface {
 	ColocateWith(limit string) string
 }
@@ -153,7 +154,7 @@ func New(c Config) *Server {
 	if c.Node != "" {
 		s.header = metadata.Pairs(tokenringv1.NodeHeader, c.Node)
 	}
-	// This closes a connection whose other end has gone without closing it.
+	// Keepalive pings detect and close a connection whose client has vanished.
 	s.keepalive = keepalive.ServerParameters{
 		Time: 30 * time.Second, Timeout: 10 * time.Second, MaxConnectionAge: c.MaxAge, MaxConnectionAgeGrace: c.MaxAgeGrace,
 	}

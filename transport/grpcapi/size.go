@@ -13,7 +13,8 @@ import (
 const (
 	maxReceived = 4 << 20 // bytes; the default limit of gRPC clients
 
-	// Bounds for the responses with results in one message of a stream. They leave room for the other responses.
+	// One message of a stream carries at most this many bytes of responses with per-limit results, and this many such
+	// results. Responses without results are not counted, so the bounds leave room for them.
 	maxStreamedBytes   = 1 << 20
 	maxStreamedResults = 8 * request.MaxChecks // the Go client refuses a message above codec.MaxParts
 )

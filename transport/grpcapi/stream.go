@@ -65,7 +65,7 @@ func (s *Server) CheckStream(stream checkStream) error {
 	}
 	var err error
 	read := make(chan error, 1)
-	// A reader that is blocked in RecvMsg returns only after this method has. So Close waits for it, not this method.
+	// RecvMsg can block until CheckStream returns, so waiting for the reader here would deadlock. Server.Close waits for it instead.
 	s.running.Go(func() { read <- c.read() })
 	var writing sync.WaitGroup
 	writing.Go(c.write)
@@ -125,8 +125,8 @@ func (c *conversation) accept() (more bool, err error) {
 	return started, nil
 }
 
-// start decides checks in the background and then ends their turn. It reports false if the conversation has
-// ended.
+// start decides a message's checks in the background, and then ends the message's turn in the fair queue. It reports false
+// if the stream accepts no more messages.
 func (c *conversation) start(m *batchRequest, client identity.Client, turn fairqueue.Turn) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
