@@ -28,8 +28,8 @@ var (
 	headerCacheControl = []byte("Cache-Control")
 )
 
-// limitHeaders adds the headers that describe an answer. docs/api.md explains them. A charge gets no Retry-After, since
-// it has counted even if it is denied.
+// limitHeaders adds the rate limit headers, which docs/api.md explains. A charge gets no Retry-After: its tokens are taken
+// even if it is denied, so a retry would count twice.
 func (r *reply) limitHeaders(res *request.Response, charged bool) {
 	a := res.Answer
 	first := firstLimit(res)
@@ -58,11 +58,12 @@ func (r *reply) limitHeaders(res *request.Response, charged bool) {
 	}
 }
 
-// hasFigures reports whether headers should describe this limit. They omit a limit in shadow mode, since a client that
-// obeys them would throttle itself.
+// hasFigures reports whether the rate limit headers should describe this limit. They omit a limit in shadow mode (not
+// enforced), since a client that obeys them would throttle itself.
 func hasFigures(a *node.Answer) bool { return !a.Unlimited && !a.Degraded && !a.Shadow }
 
-// firstLimit returns the result that has decided. If that is in shadow mode, it returns the tightest one that is enforced.
+// firstLimit returns the result that the headers list first: that of the limit which has decided the check. If that limit
+// is in shadow mode (not enforced), it returns the enforced one with the fewest tokens left.
 func firstLimit(res *request.Response) *node.Answer {
 	first := res.Answer
 	for i := 0; res.Shadow && i < len(res.Results); i++ {

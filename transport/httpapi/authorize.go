@@ -14,7 +14,7 @@ import (
 // headers of the reply.
 const authorizePath = "/v1/authorize/"
 
-// authorize answers a gateway.
+// authorize tells a gateway, such as nginx, whether it may pass a client's request on.
 func (s *Server) authorize(x *exchange) error {
 	if x.conn != nil && len(x.forwardedFor) > 0 {
 		x.conn.gateway = true
@@ -41,7 +41,8 @@ func (s *Server) authorize(x *exchange) error {
 	if !res.Allowed {
 		x.status = a.denyStatus
 		if x.status != 429 && x.status != 403 {
-			x.mediaType = "text/plain" // errors can have this status too, and generated clients tell them apart by Content-Type
+			// JSON errors can have this status too. Clients generated from OpenAPI tell a denial from an error by its Content-Type.
+			x.mediaType = "text/plain"
 		}
 	}
 	return nil
@@ -57,7 +58,7 @@ func (s *Server) decideForGateway(x *exchange, address string) request.Response 
 	}
 	var w *waiter
 	if first.MaxWait > 0 && first.DryCost == 0 {
-		// Acquire the slot for sleeping before reserving tokens, since a reservation cannot be cancelled.
+		// Only a bounded number of requests may wait. Get a slot among them first, since a reservation of tokens cannot be undone.
 		if slot, ok := s.sleepers.acquire(first.Key, address); ok {
 			defer s.sleepers.release(slot)
 			w = &waiter{list: &s.sleepers.waiting}

@@ -15,9 +15,9 @@ const (
 	// maxKept is the largest body or reply, in bytes, whose buffer is reused. A larger body waits for its
 	// turn to be read.
 	maxKept = 16 << 10
-	// largeBodies is how many bodies above maxKept have a turn to be read at the same time. A turn expires after a second,
-	// so slow clients delay others by about that long. They can start 32 bodies per second and take ten seconds for each,
-	// so they hold at most 320 MB.
+	// largeBodies is how many bodies above maxKept may be read at once, while others queue. After a second, a body stops
+	// counting although it is still being read, so slow clients delay others by about that long. Slow clients can thus
+	// start 32 bodies of 1 MB per second, each lasting until the read timeout of 10 s, and hold at most 320 MB.
 	largeBodies = 32
 )
 

@@ -18,8 +18,7 @@ import (
 	"github.com/tokenring/tokenring/transport/sockets"
 )
 
-// conns knows the open connections of a server. When the server closes, fasthttp waits for them, but it
-// cannot close them.
+// conns tracks the open connections of a server, so that Close can end them. At shutdown, fasthttp itself only waits for them.
 type conns struct {
 	mu        sync.Mutex // guards all below
 	listeners []*listener
@@ -144,7 +143,7 @@ type conn struct {
 
 	gateway bool // a gateway has used this connection to authorize a forwarded request
 
-	ahead []byte // read by watch, and not yet by fasthttp
+	ahead []byte // bytes that watch has read while it waited for a disconnect; Read returns them first
 
 	looked      bool // look has set the fields below
 	peer, local netip.Addr

@@ -14,8 +14,8 @@ import (
 // time that another request has abandoned. The key may have been paused since, through any node. So the request peeks
 // at its buckets before it uses a borrowed start time, and returns to its own if the key is paused.
 
-// A waiter is one request's entry in the waitlist. It implements node.Standby, so that a request which a single rate
-// denies can take over an abandoned reservation.
+// A waiter is a gateway's request that waits for reserved tokens. It implements node.Standby: if a check of a single rate
+// limit is denied, the request can instead take over a reservation that another request has abandoned.
 type waiter struct {
 	list   *waitlist.List
 	line   waitlist.Line
@@ -60,13 +60,13 @@ func (w *waiter) join(c *node.Check, wait time.Duration, answers []node.Answer) 
 	return w.ticket != nil
 }
 
-// hasBorrowed reports whether the ticket has the start time of another request.
+// hasBorrowed reports whether the request waits for a reservation that another request has abandoned, instead of for its own.
 func (w *waiter) hasBorrowed() bool {
 	return w.earliest.IsZero() || w.ticket.Start().Before(w.earliest)
 }
 
-// takeBack gets a new ticket for the start time that the request has left vacant when it borrowed an earlier one. It
-// reports false if there is none.
+// takeBack tries to return to the request's own reservation, which it gave up for an earlier one that another request had
+// abandoned. It reports false if the request had no reservation of its own, or if that is no longer free.
 func (w *waiter) takeBack() bool {
 	if w.latest.IsZero() {
 		return false
@@ -120,8 +120,8 @@ func (s *Server) sleepUntilStart(x *exchange, w *waiter) (ok bool, retryAfter ti
 	return false, time.Until(w.ticket.Start())
 }
 
-// pauseLeft returns for how long an enforced limit of the checks is still paused, or 0. A limit that can be paused, and
-// whose owner is late, counts as paused for a second.
+// pauseLeft returns for how long an enforced limit of the checks is still paused, or 0. If the node that owns the key does
+// not respond in time, a limit that allows pauses is assumed to be paused for a second.
 func (s *Server) pauseLeft(checks []node.Check) (left time.Duration) {
 	peeks := make([]node.Check, len(checks))
 	for i := range checks {

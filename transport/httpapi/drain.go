@@ -16,7 +16,7 @@ type drain struct {
 
 	mu     sync.Mutex // guards what follows
 	second time.Time  // start of the current second
-	moved  int        // responses on new connections in that second
+	moved  int        // responses in that second on connections opened after Drain; the first movesPerSecond close theirs
 }
 
 // Drain makes responses end their connections from now on, while the server keeps accepting new ones. A load balancer diverts only

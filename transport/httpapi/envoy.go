@@ -13,7 +13,8 @@ type Envoy interface {
 	JSON(ctx context.Context, from identity.Evidence, body []byte) (status int, mediaType string, answer []byte)
 }
 
-// An envoyTruster is an Envoy with its own list of trusted callers. The method is optional, since Envoy is a released interface.
+// An envoyTruster is an Envoy with its own list of trusted callers. Trusts is not part of the exported interface Envoy,
+// since a new method would break existing implementations.
 type envoyTruster interface{ Trusts(identity.Evidence) bool }
 
 func (s *Server) trustsEnvoy(x *exchange) bool {

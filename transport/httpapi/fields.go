@@ -22,7 +22,7 @@ var (
 	fieldsAllowed = commonFields + ", limits, keys or costs"
 )
 
-// The bits in fields.seen.
+// Bit positions in fields.seen, one for each field of a check. They serve to detect a field that is given twice.
 const (
 	limitBit = iota
 	keyBit
@@ -186,8 +186,8 @@ func (d *decoder) check(f *fields) (wrong, err error) {
 	return wrong, err
 }
 
-// leaveOut marks a field whose value is null as absent, since many programs write null for a missing value. It resets
-// the pointer that the method field has set.
+// leaveOut marks a field whose value is null as absent, since many programs write null for a missing value. It clears the
+// pointer that f.field set before the value was read.
 func (f *fields) leaveOut(bit int) {
 	switch {
 	case bit == keyBit:

@@ -44,7 +44,7 @@ type exchange struct {
 
 	reply
 
-	recorded int // how many refused checks of this request were recorded
+	recorded int // refused checks of this request that were reported to the refusal monitor
 	fields   fields
 	checks   []node.Check
 	answers  []node.Answer
@@ -54,7 +54,7 @@ type exchange struct {
 // A reply is the response to a request. The values of all headers are in one buffer, one after another.
 type reply struct {
 	status    int
-	mediaType string // of out; "" is JSON
+	mediaType string // Content-Type of the body in out; "" means JSON
 	out       []byte
 	headers   []header
 	values    []byte
@@ -232,8 +232,8 @@ func (x *exchange) evidence() identity.Evidence {
 	return identity.Evidence{Peer: x.peer, Local: x.local, ForwardedFor: x.forwardedFor, Passed: x.passed, Certified: x.certified}
 }
 
-// evidenceWithToken adds the Authorization header to the evidence. Do not use it for gateways, which forward that
-// header from their client.
+// evidenceWithToken returns what identifies the sender, including its Authorization header. Do not use it for a gateway's
+// request, where that header comes from the gateway's client.
 func (s *Server) evidenceWithToken(x *exchange) identity.Evidence {
 	e := x.evidence()
 	if s.identity.WantsTokens() {
@@ -251,7 +251,8 @@ func (s *Server) admit(x *exchange) (identity.Client, error) {
 	return client, err
 }
 
-// refused records a failed check if a missing permission or client certificate may be the cause. check may be nil.
+// refused reports a failed check to the monitors of refused callers and of TLS handshakes. They record it if a missing
+// permission or client certificate may be the cause. check may be nil.
 func (s *Server) refused(x *exchange, check *request.Request, err error) {
 	e := s.evidenceWithToken(x)
 	if x.recorded < admission.MaxRecorded && s.gate.Refused("HTTP", e, check, err) {

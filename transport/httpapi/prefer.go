@@ -13,8 +13,8 @@ import (
 	"github.com/tokenring/tokenring/transport/request"
 )
 
-// Client libraries opt in to further behaviour with the header Prefer (RFC 7240), which older nodes ignore. None is the
-// default: released programs may decode responses strictly, or close their sending side and still read the response.
+// Client libraries opt in to these behaviours with the header Prefer (RFC 7240), which older nodes ignore. All are off by default,
+// since existing clients may reject unknown response fields, or half-close the connection and still expect the response.
 const (
 	preferDetails = "details"
 	preferRelease = "release-on-close"
@@ -63,8 +63,8 @@ func appendDetails(b []byte, res *request.Response) []byte {
 	return append(appendFillTimes(b, results), '}')
 }
 
-// appendFillTimes adds the fill time of each limit to the response for several rates, or 0 for one that does not refill. A
-// client that waits for them paces itself by all of them in an outage.
+// appendFillTimes adds to the response how long each limit takes to refill an empty bucket, or 0 if it never refills. It does so
+// only for a check of several limits that are all rates. A client uses these times to pace itself while no node responds.
 func appendFillTimes(b []byte, results []node.Answer) []byte {
 	if len(results) < 2 {
 		return b
@@ -84,8 +84,8 @@ func appendFillTimes(b []byte, results []node.Answer) []byte {
 
 var headerHint = []byte("X-RateLimit-Hint")
 
-// addHint sets X-RateLimit-Hint if a check has no limit and its key is the name of one, which suggests mixed-up
-// arguments. A client cannot test for that itself, since checks of undefined limits raise an alert.
+// addHint sets X-RateLimit-Hint if a check names no limit and its key is the name of one, which suggests mixed-up arguments. A
+// client library could find that out only by trying the key as a limit name, and checks of undefined limits raise an alert.
 func (s *Server) addHint(x *exchange) {
 	f := &x.fields
 	if f.Limit != "" || f.Limits != nil || f.Key == nil || s.defined == nil || !x.prefers(preferHints) {
@@ -116,8 +116,8 @@ func (s *Server) releaseAbandoned(x *exchange, lease string) error {
 		"expected an open connection with Prefer: " + preferRelease)
 }
 
-// dropAbandoned refuses a check that its caller has stopped waiting for, as during a stall of this node. A caller that fails closed
-// has refused its request by then, so the check must neither be billed nor begin a lockout.
+// dropAbandoned refuses a check that its caller has stopped waiting for, as during a stall of this node. A caller that
+// fails closed has already rejected its user's request, so the check must neither be billed nor lock the key out.
 func (x *exchange) dropAbandoned() error {
 	if !x.isAbandoned(preferDrop) {
 		return nil
@@ -125,7 +125,8 @@ func (x *exchange) dropAbandoned() error {
 	return request.Invalid("the connection was closed before the check, so nothing is taken: expected an open connection with Prefer: " + preferDrop)
 }
 
-// isAbandoned reports whether the caller has closed its connection, and has said with a preference that this means giving up.
+// isAbandoned reports whether the caller has closed its connection, and has declared in the Prefer header that this
+// cancels the check.
 func (x *exchange) isAbandoned(preference string) bool {
 	return x.conn != nil && x.prefers(preference) && nonblock.PeerClosed(x.conn.Conn)
 }

@@ -15,7 +15,8 @@ type route struct {
 	path    string   // as in the OpenAPI document; a final {parameter} matches the rest of a request's path
 	methods []string // nil allows any method
 	handle  func(*Server, *exchange) error
-	// trusts reports whether the sender's trace is continued. It is nil for routes without spans: probes would only add noise.
+	// trusts reports whether the sender is trusted, so that the request's span may join the sender's trace. It is nil for
+	// routes that are not traced, such as health probes, which would only add noise.
 	trusts func(*Server, *exchange) bool
 
 	prefix string // the part of path before its parameter; "" if it has none

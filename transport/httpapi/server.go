@@ -57,7 +57,7 @@ type Config struct {
 	MissingHeader func(limit, header string)
 	// PlanFrom returns the header in which a gateway names its client's plan for a limit, or "". It may be nil.
 	PlanFrom func(limit string) (header string)
-	// Reserves reports whether a limit has max_wait. If nil, every limit is assumed to.
+	// Reserves reports whether a limit has max_wait, which lets requests wait for tokens. If nil, all limits are assumed to have it.
 	Reserves func(limit string) bool
 	// Defined reports whether a limit exists. It may be nil.
 	Defined func(limit string) bool
@@ -255,8 +255,8 @@ func (s *Server) serve(ctx *fasthttp.RequestCtx) {
 	s.exchanges.Put(x)
 }
 
-// release ends the turn of a large body, and drops large buffers, which the pool would keep in memory for a
-// while.
+// release lets the next large body be read if this request had one. It also drops large buffers, which the pool would keep
+// in memory.
 func (x *exchange) release(ctx *fasthttp.RequestCtx) {
 	x.bodyTurn.End()
 	if cap(x.body) > maxKept {

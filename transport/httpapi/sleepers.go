@@ -16,23 +16,25 @@ const DefaultMaxSleepers = 5000
 // longestSleepOnClose bounds how long Close waits for delayed requests.
 const longestSleepOnClose = 3 * time.Second
 
-// sleepers bounds the requests of gateways that wait in this node. Each holds a connection and two goroutines.
+// sleepers bounds how many gateway requests this node delays at once until their tokens are due. Each holds a connection
+// and two goroutines.
 type sleepers struct {
-	most, mostEach int // slots in all, and for one key or one address
+	most, mostEach int // how many requests may wait: in total, and per key or client address
 	waiting        waitlist.List
 
 	asleep                prometheus.Gauge
-	full, share, shutdown prometheus.Counter // refusals, by reason
+	full, share, shutdown prometheus.Counter // requests that could not wait: most reached, mostEach reached, server closing
 
-	closing chan struct{} // closed once cutoff is set
-	cutoff  time.Time     // no sleep may end later
+	closing chan struct{} // closed when the server begins to shut down, after cutoff is set
+	cutoff  time.Time     // during shutdown, requests that would wait beyond this time are denied
 
-	mu   sync.Mutex // guards what follows, and the closing of closing
+	mu   sync.Mutex // guards the fields below, and is held to close the channel above
 	used int
-	held map[string]int // slots by key or address; no count is 0
+	held map[string]int // waiting requests per key or client address; entries are deleted at 0
 }
 
-// A slot is held by one delayed request. It has the key and the address whose share it counts towards, or "" for none.
+// A slot is one request's permission to wait. It has the key and the client address under which the request is counted, or
+// "" for none.
 type slot [2]string
 
 func newSleepers(most int, metrics prometheus.Registerer) *sleepers {
@@ -54,8 +56,8 @@ func newSleepers(most int, metrics prometheus.Registerer) *sleepers {
 	return s
 }
 
-// acquire takes a slot if one is free. It also counts for the client's address, unless that is "", since a client may
-// be able to invent keys.
+// acquire takes a slot for a request that is about to wait, if one is free. Slots are capped per key, and also per client
+// address unless that is "", since a client could evade the first cap by inventing keys.
 func (s *sleepers) acquire(key, address string) (taken slot, ok bool) {
 	taken[0] = key
 	if address != key {
@@ -94,8 +96,8 @@ func (s *sleepers) count(of slot, change int) {
 	}
 }
 
-// sleep waits until the ticket is due, uses it and returns true. It abandons the ticket if gone is closed, or if the
-// server will close before the ticket is due.
+// sleep waits until the ticket's reservation is due, marks it as used and returns true. It abandons the reservation if the
+// client disconnects (gone is closed), or if the server will close before it is due.
 func (s *sleepers) sleep(ticket *waitlist.Ticket, gone <-chan struct{}) bool {
 	s.asleep.Inc()
 	defer s.asleep.Dec()
@@ -122,7 +124,7 @@ func (s *sleepers) sleep(ticket *waitlist.Ticket, gone <-chan struct{}) bool {
 func (s *sleepers) close(ctx context.Context) {
 	grace := longestSleepOnClose
 	if deadline, ok := ctx.Deadline(); ok {
-		grace = min(grace, time.Until(deadline)/4*3) // the rest is for the responses
+		grace = min(grace, time.Until(deadline)/4*3) // leaves a quarter of the time for sending the responses
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
