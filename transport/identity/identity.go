@@ -76,7 +76,7 @@ type Resolver struct {
 	header       string
 	proxies      []netip.Prefix
 	callers      []netip.Prefix
-	anywhere     []netip.Prefix // callers without the loopback networks, which only count on this machine
+	anywhere     []netip.Prefix // the trusted callers' networks except loopback, which is trusted only on this machine
 	trustAll     bool
 	tokens       *Tokens
 	refused      func(netip.Addr, error)
@@ -229,7 +229,7 @@ type Evidence struct {
 	Peer          netip.Addr // the other end of the connection
 	Local         netip.Addr // this end of the connection; the zero value if it is not known
 	ForwardedFor  []string   // the values of the header that Resolver.Header names
-	Passed        bool       // the result of Resolver.PassedOn, if ForwardedFor is empty
+	Passed        bool       // the request came through a proxy, yet ForwardedFor is empty: see Resolver.PassedOn
 	Authorization string     // the value of this header; only needed if Resolver.WantsTokens
 	Certified     bool       // the peer has presented a client certificate that makes it a trusted caller
 }
@@ -281,14 +281,15 @@ func (n Networks) Contains(addr netip.Addr) bool { return contains(n.Prefixes, n
 func (r *Resolver) AdmitFrom(e Evidence, from Networks) (Client, error) {
 	listedPeer := from.Explicit && from.Contains(e.Peer)
 	if listedPeer {
-		e.Passed = false // a listed peer need not name a client
+		e.Passed = false // a peer that the operator has listed is trusted even if it forwards a call without naming the client
 	}
 	c, doubt := r.resolve(e)
 	inside := doubt == nil && (listedPeer || contains(from.Prefixes, c.Addr))
 	if inside && from.Explicit {
 		return Client{Addr: c.Addr, Trusted: true}, nil
 	}
-	// If tokens are required, default networks give no more rights than the client has on the other ports.
+	// Unless an operator has listed the networks, an address in them does not replace a required token. The client must
+	// then also be a trusted caller by Config, as on the other ports.
 	c.Trusted, c.Doubt = inside && (c.Trusted || r.Anonymous()), doubt
 	return r.authenticate(c, e, doubt == nil && e.certifies(c))
 }

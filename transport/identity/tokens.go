@@ -156,7 +156,7 @@ func decode(file []byte) (*tokensFile, error) {
 	if content.Tokens == nil {
 		return nil, at(1, "the list of tokens is missing: %s. For no tokens, write tokens: []", wantedFile)
 	}
-	var items struct{ Tokens []yaml.Node } // the decoder drops items without content from content.Tokens
+	var items struct{ Tokens []yaml.Node } // decode again as raw nodes to find empty items, which content.Tokens omits
 	if err := yaml.Unmarshal(file, &items); err != nil {
 		return nil, fault(err, wantedFile)
 	}
@@ -165,7 +165,7 @@ func decode(file []byte) (*tokensFile, error) {
 			return nil, at(item.Line, "this token has no content: expected name, token and may")
 		}
 		if i < len(content.Tokens) {
-			content.Tokens[i].line = item.Line // no entry was dropped up to here
+			content.Tokens[i].line = item.Line // the indexes match, since no earlier item was empty
 		}
 	}
 	if !content.Anonymous.IsZero() && content.Anonymous.ShortTag() == "!!null" {
