@@ -10,7 +10,7 @@ type Keys struct {
 	// All keys are concatenated in one string. With a string for each key, every garbage collection would have to scan
 	// them all, and would stall the load for milliseconds.
 	text   string
-	ends   []int // of each key in text
+	ends   []int // the offset in text at which each key ends
 	spread Spread
 }
 

@@ -112,8 +112,8 @@ type Result struct {
 	CPU      time.Duration // CPU time that this process has used during the measurement
 	Err      error         // the first error, if there were any
 
-	// Missed counts the checks of an open loop that were not sent even 5 s after the end. Their latency is the time for
-	// which they were overdue by then.
+	// Missed counts the scheduled checks of an open loop that were still unsent 5 s after the measurement ended. Their
+	// latency is recorded as the time from their scheduled start until then.
 	Missed int64
 
 	latency, lag *hdrhistogram.Histogram // of calls, in nanoseconds
@@ -172,7 +172,7 @@ func Run(ctx context.Context, c Config) (*Result, error) {
 	}
 	begin := time.Now().Add(c.Warmup)
 	end := begin.Add(c.Duration)
-	load, stop := context.WithCancel(ctx) // no deadline, which each gRPC call would send along
+	load, stop := context.WithCancel(ctx) // not WithDeadline: gRPC would send the deadline along with every call
 	defer stop()
 	r := &Result{Duration: c.Duration, latency: newHistogram(), lag: newHistogram()}
 	var wait func()

@@ -36,7 +36,7 @@ func (runtimeAlarm) Close() error { return nil }
 // A schedule has the start times of the calls of an open loop. They are fixed in advance, so a slow response delays no
 // later call without that delay being measured.
 type schedule struct {
-	perSecond         float64   // calls
+	perSecond         float64   // calls that start per second
 	first, begin, end time.Time // start of the warm-up, and start and end of the measurement
 
 	lag     *hdrhistogram.Histogram // from the scheduled start of a call until a caller had it
@@ -59,7 +59,7 @@ func (s *schedule) run(ctx context.Context, wake alarm, due chan<- time.Time) er
 	measured, all := s.callsBefore(s.begin), s.callsBefore(s.end)
 	for call := int64(0); call < all; call++ {
 		if call < measured && time.Now().After(s.begin) {
-			call = measured - 1 // a backlog from the warm-up would use up the measurement
+			call = measured - 1 // skip the overdue warm-up calls, which would take time from the measurement
 			continue
 		}
 		at := s.at(call)
