@@ -22,8 +22,7 @@ func NewFigures(a *node.Answer) Figures {
 	}
 	f := Figures{Burst: a.Burst, Remaining: a.Remaining, RetryAfter: a.RetryAfter, ResetAfter: a.ResetAfter}
 	if a.Degraded {
-		// The failure policy has answered without the bucket, so the client can only be told when to ask
-		// again.
+		// The key's owner has not decided, so the token count is unknown. The client is only told when to try again.
 		f.Remaining = 0
 		f.ResetAfter = 0
 		f.RetryAfter = time.Second

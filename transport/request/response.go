@@ -8,8 +8,8 @@ type Response struct {
 	Results      []node.Answer // one for each of Request.Limits, or nil; to be ignored if Err is set
 }
 
-// FirstResponse returns the response to the first request that has appended to checks, and how many of the checks
-// belong to that request. The response shares memory with answers.
+// FirstResponse returns the response to the first request of a batch. A request has one entry in checks and answers for
+// each of its limits, and parts is how many the first one has. The response shares memory with answers.
 func FirstResponse(checks []node.Check, answers []node.Answer) (r Response, parts int) {
 	for parts = 1; parts < len(checks) && checks[parts-1].Joint; {
 		parts++
