@@ -30,7 +30,7 @@ type form func(*reply, []node.Answer)
 const (
 	// maxBatch is the number of checks at which a batch is flushed. That many fit into one message to another node.
 	maxBatch = 512
-	// checkBytes is the weight of one check in the fair queue, whose unit is bytes of an HTTP batch.
+	// checkBytes is the size that one check counts as in the fair queue. That queue measures work in bytes of an HTTP batch body.
 	checkBytes = 40
 )
 

@@ -43,8 +43,8 @@ func integer(name string, arg []byte) (int64, error) {
 	return n, nil
 }
 
-// rateOf returns the limit of a CL.THROTTLE. As in redis-cell, the interval per token is a whole number of nanoseconds.
-// The bucket keeps its time until full, so each check may send different parameters: see bucket.Take.Replace.
+// rateOf returns the limit of a CL.THROTTLE. As in redis-cell, the interval per token is a whole number of nanoseconds. Commands for
+// one key may send different parameters: the time until its bucket is full then carries over (see bucket.Take.Replace).
 func rateOf(maxBurst, count, period int64) (bucket.Limit, error) {
 	const longest = 70 * 365 * 24 * time.Hour // longest time to refill a bucket
 	switch most := int64(longest / time.Second); {

@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// The Redis protocol cannot announce the end of a connection, and closing an idle one can cut off a command that is just being
-// sent. So a closing server ends a connection with its next reply. Pools test a connection before they use it, and open another.
+// The Redis protocol cannot announce the end of a connection, and closing an idle one can cut off a command that is just
+// being sent. So a closing server ends a connection together with its next reply. The client's connection pool notices
+// that before it reuses the connection, and opens another.
 
 const (
 	// lastCommand is how long a closing server waits for a client's next command, or for the rest of a command or a transaction.

@@ -25,7 +25,7 @@ func cluster(c *conn, cmd command) error {
 		m, _ := c.server.shardsOf(c.reachableNodes())
 		return c.say(verbatim(fmt.Sprintf("cluster_state:ok\r\ncluster_slots_assigned:%d\r\ncluster_slots_ok:%[1]d\r\n"+
 			"cluster_slots_pfail:0\r\ncluster_slots_fail:0\r\ncluster_known_nodes:%d\r\ncluster_size:%[2]d\r\n"+
-			"cluster_current_epoch:1\r\ncluster_my_epoch:1\r\n"+ // as in NODES
+			"cluster_current_epoch:1\r\ncluster_my_epoch:1\r\n"+ // the same epoch as in the reply to CLUSTER NODES
 			"cluster_stats_messages_sent:0\r\ncluster_stats_messages_received:0\r\n", ring.Slots, len(m.shards))))
 	}
 	return unknownSubcommand(cmd, clusterUsage)

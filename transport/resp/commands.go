@@ -10,14 +10,14 @@ import (
 // A handler describes a command and carries it out.
 type handler struct {
 	name        string
-	usage       string // the arguments, for an error
+	usage       string // the syntax of the arguments, shown in error messages
 	least, most int    // number of arguments
 	// run answers by conn.say or conn.ask, or returns the error that is the answer.
 	run func(*conn, command) error
 	// firstKey and lastKey are positions in the command: 0 if it names no key, and -1 for the last argument.
 	firstKey, lastKey int
 	writes            bool // it changes a bucket
-	open              bool // it needs no token
+	open              bool // set if a client may send the command without authenticating
 	atOnce            bool // it runs immediately even inside MULTI
 }
 
@@ -35,7 +35,7 @@ func init() {
 		{name: "UNLINK", usage: keys, least: 1, most: many, run: del, firstKey: 1, lastKey: -1, writes: true},
 
 		{name: "TOKENRING.CHECK", usage: checkUsage, least: 2, most: 12, run: checkLimit, firstKey: 2, lastKey: 2, writes: true},
-		// A lease counts as a key, since some clients of Redis Cluster cannot send a command without one.
+		// The lease argument is declared as a Redis key, since some Redis Cluster clients cannot route a command that has no key.
 		{name: "TOKENRING.RELEASE", usage: "lease", least: 1, most: 1, run: release, firstKey: 1, lastKey: 1, writes: true, open: true},
 		{name: "TOKENRING.RENEW", usage: "lease", least: 1, most: 1, run: renew, firstKey: 1, lastKey: 1, writes: true, open: true},
 

@@ -18,9 +18,9 @@ import (
 
 const (
 	readTimeout  = 10 * time.Second // for the handshake of TLS, and for a command from its first byte
-	writeTimeout = 10 * time.Second // for which a client may leave its answers unread
-	firstBuffer  = 16 << 10         // bytes for reading; it grows for clients that send more at once
-	maxUnsent    = 32 << 10         // bytes of answers beyond which they are sent before the next command
+	writeTimeout = 10 * time.Second // how long a client may leave its replies unread before it is disconnected
+	firstBuffer  = 16 << 10         // initial size of the read buffer in bytes; it grows for clients that send more at once
+	maxUnsent    = 32 << 10         // buffered replies above this many bytes are sent before the next command runs
 )
 
 var errSlow = fmt.Errorf("ERR Protocol error: the command did not arrive within %v", readTimeout)
@@ -177,8 +177,8 @@ func (c *conn) waitOn() error {
 	return c.wakeAt(time.Now().Add(min(left, readTimeout)))
 }
 
-// wakeAt sets the deadline for reading. That may replace the one by which Close interrupts reading, so it returns an
-// error if the server is closing.
+// wakeAt sets the read deadline. Close interrupts reads by setting a deadline too, which this call could overwrite. So
+// wakeAt returns an error if the server is closing.
 func (c *conn) wakeAt(t time.Time) error {
 	if err := c.net.SetReadDeadline(t); err != nil {
 		return err

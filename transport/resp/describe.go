@@ -104,7 +104,7 @@ func (h *handler) describe() any {
 	}
 	arity, flag := h.least+1, status("readonly")
 	if h.name == "CL.THROTTLE" {
-		arity = -1 // as redis-cell has it
+		arity = -1 // the arity that the redis-cell module reports for this command
 	} else if h.most > h.least {
 		arity = -arity
 	}

@@ -65,14 +65,14 @@ func (c *conn) databaseName() string {
 	return databases[c.database]
 }
 
-// anyRate is a placeholder limit for TTL, EXISTS and DEL. The time until a bucket is full does not depend on the rate
-// in the check. As in redis-cell, a key exists for that time.
+// anyRate is a placeholder limit for TTL, EXISTS and DEL, which name no rate. They need only the time until the bucket is full,
+// which does not depend on the rate in the check. As in redis-cell, a key counts as existing until its bucket is full.
 var anyRate, _ = bucket.NewLimit(1, time.Second, 1)
 
 var errUnreachable = errors.New("TRYAGAIN the node that decides for this key has not answered in time")
 
-// fromHolder returns a form that replies with a number. If the key's owner has not responded, it replies TRYAGAIN,
-// since a failure policy does not know the bucket.
+// fromHolder returns an encoder for an integer reply that number computes. If the node that owns a key has not responded,
+// the state of the bucket is unknown, and the reply is the error TRYAGAIN.
 func fromHolder(number func([]node.Answer) int64) form {
 	return func(r *reply, answers []node.Answer) {
 		if slices.ContainsFunc(answers, func(a node.Answer) bool { return a.Degraded }) {
@@ -118,8 +118,8 @@ func exists(c *conn, cmd command) error {
 	return nil
 }
 
-// del peeks at each bucket, and then fills it. Applications delete keys as a precaution, so the audit log leaves out
-// buckets that were full anyway.
+// del implements DEL: it reads each bucket, and then resets it to full. Applications often delete unused keys as a
+// precaution, so the audit log leaves out buckets that were already full.
 func del(c *conn, cmd command) error {
 	config, database := &c.server.config, c.databaseName()
 	who := audit.Actor{

@@ -20,11 +20,11 @@ type checkOptions struct {
 	extras
 }
 
-// extras are the values that follow the five numbers of a reply, in this order. The command alone decides which there
-// are, so that no edit of a limit changes the shape of a reply.
+// extras says which optional values follow the five standard numbers in a reply to TOKENRING.CHECK, in this order. Only
+// the command's options select them, so editing a limit never changes the shape of a reply.
 type extras struct {
 	lease  bool
-	wait   bool // always with MAX_WAIT_MS: a caller that reserves has to sleep
+	wait   bool // set by MAX_WAIT_MS, since a caller that reserves tokens must be told how long to sleep
 	locked bool
 }
 

@@ -14,7 +14,7 @@ const (
 	maxCommand = 64 << 10 // bytes
 )
 
-// The errors of parse begin as those of Redis do.
+// The errors of parse start with the same words as the corresponding errors of Redis.
 var (
 	errTooLarge = fmt.Errorf("ERR Protocol error: the command is too large: expected at most %d bytes", maxCommand)
 	errWords    = fmt.Errorf("ERR Protocol error: invalid multibulk length: expected a command of at most %d words", maxWords)

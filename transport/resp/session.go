@@ -9,8 +9,8 @@ import (
 // A session is what the commands of a connection have set. RESET clears it.
 type session struct {
 	name          string       // that the client has given itself
-	authorization string       // as over HTTP: Bearer and the token
-	database      int          // position in databases
+	authorization string       // the client's token in the form of an HTTP header value: "Bearer TOKEN"
+	database      int          // the number that SELECT has chosen; an index into databases
 	queue         *transaction // between MULTI and EXEC; otherwise nil
 }
 
@@ -89,7 +89,8 @@ func client(c *conn, cmd command) error {
 		c.name = string(cmd[2])
 	case sub == "SETINFO" && n == 2, sub == "NO-EVICT" && n == 1, sub == "NO-TOUCH" && n == 1:
 	case sub == "TRACKING" && n == 2 && keyword(cmd[3]) == "OPTIN":
-		// rueidis sends this by default. It would cache an answer only after CLIENT CACHING, which is refused.
+		// The client library rueidis sends this by default. Accepting it is harmless: with OPTIN, a client caches a reply
+		// only after CLIENT CACHING, which this server refuses.
 	case sub == "GETNAME" && c.name == "":
 		return c.say(nil)
 	case sub == "GETNAME":

@@ -43,8 +43,8 @@ type slotRange struct {
 // ones, for which MOVED is an error.
 type slotMap struct {
 	self   *shard
-	shards []*shard    // by id
-	ranges []slotRange // by slot
+	shards []*shard    // sorted by id
+	ranges []slotRange // sorted by slot
 }
 
 // slotMap returns the map for a client that can reach these nodes. It assigns each slot to its owner, or splits the
@@ -101,7 +101,7 @@ func (c *conn) reachableNodes() []Node {
 	self := Node{ID: config.ID}
 	if host, port, err := net.SplitHostPort(config.Advertise); err == nil {
 		self.Host = host
-		self.Port, _ = strconv.Atoi(port) // the setting was checked
+		self.Port, _ = strconv.Atoi(port) // cannot fail: Advertise was validated with the node's settings
 		if config.Owners == nil {
 			return []Node{self}
 		}
