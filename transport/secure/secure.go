@@ -181,7 +181,7 @@ func (c *Certificates) ForClients() *tls.Config {
 	t.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		i := c.current.Load()
 		if i.pool == nil {
-			return nil, nil // the handshake goes on with t
+			return nil, nil // there are no client CAs, so keep the settings t, which request no client certificate
 		}
 		withClientCerts := t.Clone()
 		withClientCerts.ClientAuth, withClientCerts.ClientCAs = tls.RequestClientCert, i.pool
@@ -205,7 +205,7 @@ func (c *Certificates) settings() *tls.Config {
 		MinVersion:           tls.VersionTLS13,
 		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &c.current.Load().own, nil },
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &c.current.Load().own, nil },
-		// With a session ticket, a client or node would not have to present its certificate again.
+		// Session resumption is off, since it would let a client or node reconnect without presenting its certificate again.
 		SessionTicketsDisabled: true,
 	}
 }
