@@ -168,9 +168,9 @@ func (m *Machine) concludeClaim(c *claim) {
 	}
 }
 
-// checkFetches aborts the takeover of partitions whose replica will not arrive: the node sending it is disconnected, or
-// has sent nothing for fetchTimeout. The timeout applies to each chunk, since a deadline for the whole fetch would
-// restart it forever on a slow link.
+// checkFetches aborts the takeover of partitions whose replica will not arrive: the node sending it is disconnected, or has sent
+// nothing for fetchTimeout. The timeout applies to each chunk, since a deadline for the whole transfer could never be met on a slow
+// link.
 func (m *Machine) checkFetches(c *claim) {
 	for _, i := range c.parts {
 		p := &m.parts[i]

@@ -104,7 +104,7 @@ type Export struct {
 // The caller records the partition for [RecallFrom].
 type Snapshot struct {
 	Partition int
-	Silent    Epoch // the epoch of the unresponsive owner
+	Silent    Epoch // the ownership term of the unresponsive owner
 }
 
 // Lose reports that this node has taken over a partition without a complete replica. Owner is the boot ID of the former

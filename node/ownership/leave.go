@@ -99,7 +99,7 @@ func (m *Machine) networkSides() (lostIDs []string, ownSide int) {
 	}
 	var lastContact time.Duration
 	for _, id := range sortedKeys(newestByID) {
-		// A member whose port refuses connections counts too, since a firewall may be refusing them.
+		// A member whose port refuses connections may be running too, since a firewall may be refusing them.
 		if x := newestByID[id]; x.offline && x.State == Active {
 			lostIDs, lastContact = append(lostIDs, id), max(lastContact, x.lastSeen)
 		}

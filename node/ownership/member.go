@@ -24,8 +24,8 @@ type member struct {
 	zone           string        // the member's zone; "" if it has none, or gossip has not listed it yet
 	lowMemory      bool          // it has too little memory for more replicas
 	lastExportAt   time.Duration // when it last sent a chunk of a fetched replica or of buckets to merge
-	ackValidUntil  time.Duration // until then it counts as receiving from this node, for Config.MinNodes
-	confirmedRound uint64        // the last round of confirmMinNodes in which it responded with a matching view
+	ackValidUntil  time.Duration // for Config.MinNodes, its last acknowledgement proves it reachable until then
+	confirmedRound uint64        // the last round of confirmMinNodes in which it agreed on who has failed
 
 	// isWithheld compares these times to detect an owner that will never hand a partition over.
 	lastProgressAt time.Duration // when it last completed a replica on this node, or offered a handover
@@ -82,7 +82,7 @@ func (m *Machine) Up(now time.Duration, boot uint64) []Effect {
 	if x == nil {
 		return m.finish()
 	}
-	x.outbound, x.gone = true, false // a firewall may have refused earlier connections
+	x.outbound, x.gone = true, false // clear gone: the earlier refused connections may have been due to a firewall
 	m.send(boot, m.hello())
 	m.recallReplicas(x)
 	m.resendDrops(boot)
@@ -194,7 +194,8 @@ func (m *Machine) checkOffline(x *member) {
 		return
 	}
 	bothJoined := x.State >= Active && m.self.State >= Active
-	cutOff := bothJoined && x.gossipAlive && !x.outbound // only gossip reaches it, even with relays
+	// Gossip lists the member as alive, but this node cannot connect to it, even through other nodes.
+	cutOff := bothJoined && x.gossipAlive && !x.outbound
 	unlisted := !x.inbound && !x.gossipAlive
 	silentFor := m.now - x.lastSeen
 	failed := x.gossipDead && silentFor >= silenceTimeout
@@ -207,7 +208,8 @@ func (m *Machine) checkOffline(x *member) {
 	if !x.inbound && (x.gone || x.State == Left || timedOut) {
 		x.offline, x.timedOut = true, !x.gone && x.State != Left
 		m.handleOffline(x)
-		m.confirmRound = 0 // restart confirmMinNodes: those that have responded may still reach this member
+		// Restart confirmMinNodes, since nodes that have already confirmed may still reach the member that now counts as failed.
+		m.confirmRound = 0
 		m.placementStale = true
 		m.emit(Dial{})
 	}

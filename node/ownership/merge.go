@@ -53,8 +53,8 @@ func (m *Machine) handleOffline(x *member) {
 	for i := range m.parts {
 		p := &m.parts[i]
 		if p.contested && p.latest.Boot == x.Boot {
-			// The newest owner is gone, and an older one may still be deciding checks. That one must learn of the
-			// newest epoch and move past it, or replicas would ignore its changes.
+			// The newest owner is gone, and an earlier owner may still be deciding checks. Broadcast the newest epoch (ownership
+			// term), so that the earlier owner moves to a higher one. Otherwise replicas would ignore its changes.
 			p.contested, m.helloPending = false, true
 		}
 		current := p.source == p.latest.Boot && !m.isOwnerOffline(p.latest)

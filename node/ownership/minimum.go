@@ -27,7 +27,7 @@ type minimum struct {
 	belowMin      bool          // this node decides no checks until it reaches MinNodes members and they confirm that
 	confirmRound  uint64        // number (Ask.Claim) of the current round of confirmMinNodes, or 0 if there is none
 	confirmSentAt time.Duration // when that Ask was last sent
-	healthySize   int           // the cluster size, including nodes that were lost only just now
+	healthySize   int           // the cluster size from before the most recent node failures
 	healthyAt     time.Duration // when the cluster last had that size
 }
 
@@ -130,9 +130,9 @@ func (m *Machine) handleConfirmation(from *member, a Answer) {
 	}
 }
 
-// overlooksOwner reports whether, with Config.MinNodes, a request to take over a partition comes from a node that does
-// not reach the partition's intended owner. Both may be trying to take it over, and neither would learn of the other
-// while the link between them is broken.
+// overlooksOwner reports whether, with Config.MinNodes, a request to take over a partition comes from a node that does not reach
+// the partition's intended owner. Those two nodes may be trying to take it over, and neither would learn of the other while the
+// link between them is broken.
 func (m *Machine) overlooksOwner(i int, a Ask) bool {
 	isPlaced := m.intendedOwners != nil && m.intendedOwner(i) != 0
 	if !m.hasMinimum() || !isPlaced || !m.isOwnerOffline(m.parts[i].latest) {
@@ -161,9 +161,8 @@ func (m *Machine) isClaimed(i int) bool {
 	return offerable && p.claimant == m.intendedOwner(i) && m.now < p.claimExpiry
 }
 
-// awaitsConfirmation reports whether Config.MinNodes still keeps a joining node from deciding checks, but the node
-// knows enough members for that to end soon. If it became active before that, it would refuse its partitions and report
-// ready without them.
+// awaitsConfirmation reports whether a joining node knows enough members for Config.MinNodes, but still waits for them to confirm
+// that it may decide checks. If it became active before that, it would refuse its partitions and report ready without them.
 func (m *Machine) awaitsConfirmation() bool {
 	return m.belowMin && m.countMembers(func(*member) bool { return true }) >= m.config.MinNodes
 }

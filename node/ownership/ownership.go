@@ -46,8 +46,8 @@ const sweepTicks = 5
 // stream, and its partition decides no checks while it waits.
 const maxFrozen = 8
 
-// maxFrozenIfEmpty takes the place of maxFrozen for the queued handovers of a node without buckets, such as the first of a new
-// cluster, which has thousands. Each freeze is then several times as long, so a node that gets checks keeps to maxFrozen.
+// maxFrozenIfEmpty is the higher limit on concurrent handovers for a node without buckets, such as the first node of a new cluster,
+// which has thousands queued. Each partition then blocks its checks several times as long, so other nodes keep to maxFrozen.
 const maxFrozenIfEmpty = 256
 
 // Config configures a Machine.
@@ -109,7 +109,7 @@ type partition struct {
 	replicaBoot uint64  // the member that stores the replica, or 0 if unknown: see locate.go
 	version     Version // version of the local replica, or zero if there is none
 	source      uint64  // the member from which the local replica accepts changes
-	journaled   bool    // the replica follows source's stream of changes, so version lags: use replicaVersion
+	journaled   bool    // source streams changes to the replica, so version is stale: use replicaVersion
 	awaitsDrop  bool    // this node is the former owner, and keeps its replica until told to drop it
 	mayBeAhead  bool    // the local replica is from disk or a failed node, so may have usage the owner lacks
 
@@ -321,7 +321,8 @@ func (m *Machine) checkReady() {
 	case m.self.State >= Leaving:
 		m.notReady = "leaving the cluster"
 	case m.self.State == Active && m.belowMin:
-		m.notReady = "" // if nodes start one by one, the next starts only once this one is ready
+		// Report ready even below Config.MinNodes: if nodes start one by one, the next starts only once this one is ready.
+		m.notReady = ""
 	case m.self.State == Active && m.notReady != "":
 		m.notReady = m.partitionWaitReason()
 	case m.self.State == Joining:

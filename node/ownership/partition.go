@@ -48,10 +48,11 @@ func (m *Machine) finishHandover(i int, why Cause) {
 	m.setRole(i, None, Epoch{}, why)
 	p.waitingSince = m.now
 	m.observeEpoch(i, next)
-	m.helloPending = m.helloPending || m.isOwnerOffline(next) // otherwise no node would learn that this node gave it up
+	// If the next owner has failed, it cannot announce the handover, so this node must broadcast that it gave the partition up.
+	m.helloPending = m.helloPending || m.isOwnerOffline(next)
 	p.version, p.source = Version{Complete: true, Epoch: ownEpoch, Seq: ownerSeq}, to
 	p.mayBeAhead = m.isOwnerOffline(next)
-	// If the next owner has already passed the partition on, that node keeps the replica, and this one is not needed.
+	// If the receiver has already passed the partition on to a third node, the receiver keeps the replica. The local one is not needed.
 	passedOn := m.hasNewerOwner(p, next)
 	p.awaitsDrop = !passedOn && (m.config.Replicas > 0 || m.isOwnerOffline(next))
 	if !p.awaitsDrop && !m.retainsReplicas() {
@@ -64,8 +65,8 @@ func (m *Machine) finishHandover(i int, why Cause) {
 // observeEpoch records an epoch of a partition, if it is newer than the latest known one.
 func (m *Machine) observeEpoch(i int, e Epoch) {
 	if p := &m.parts[i]; e.After(p.latest) {
-		// This node would have voted against a takeover from an owner that it still considers running. That owner may
-		// still be deciding checks.
+		// Detect a takeover from an owner that this node still considers running. This node would have voted against it, and the
+		// former owner may still be deciding checks.
 		claimedFromLiveOwner := !e.isHandover() && e.Boot != p.latest.Boot && !m.isOwnerOffline(p.latest)
 		p.contested = p.contested || claimedFromLiveOwner
 		p.trackReplicaNode(e)
@@ -240,10 +241,9 @@ func (m *Machine) resendDrops(boot uint64) {
 	}
 }
 
-// mayDrop reports whether a member may be told to drop its replica, given that exempt stores the current one, or that
-// no member does if exempt is 0. In that case active members keep their replicas, unless replication is off. After a
-// stall of this process, or while all other members seem to have failed, a replica that this node no longer updates may
-// still be the only one.
+// mayDrop reports whether a member may be told to drop its replica. exempt is the member with the current replica, or 0 if there is
+// none. With 0, active members keep their replicas unless replication is off: after a stall of this process, or while all other
+// members seem to have failed, a stale replica may be the only one.
 func (m *Machine) mayDrop(boot, exempt uint64) bool {
 	if exempt == 0 && m.config.Replicas > 0 {
 		return m.members[boot].State != Active
@@ -260,8 +260,8 @@ func (m *Machine) Copied(i int, boot uint64) []Effect {
 	return m.finish()
 }
 
-// offer starts the handover of a partition to its intended owner, once that node has a complete replica. The
-// partition's checks then wait for the response. If the number of handovers in progress has reached most, this one is queued.
+// offer starts the handover of a partition to its intended owner, once that node has a complete replica. The partition's checks
+// then wait for the response. The argument most limits concurrent handovers; at that limit, this one is queued.
 func (m *Machine) offer(i, most int) {
 	p := &m.parts[i]
 	to := m.intendedOwner(i)
@@ -282,7 +282,7 @@ func (m *Machine) offer(i, most int) {
 	m.sendHandover(i)
 }
 
-// offerQueued starts the handovers that had to wait because maxFrozen was reached.
+// offerQueued starts the handovers that had to wait because too many (maxFrozen) were in progress.
 func (m *Machine) offerQueued() {
 	m.handoverEnded = false
 	if !m.handoverQueued || m.placementStale || m.intendedOwners == nil {

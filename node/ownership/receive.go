@@ -169,7 +169,8 @@ func (m *Machine) acceptsHandover(x *member, part Holding, from Epoch) bool {
 		// This node knows a newer epoch, so TakesCopy has ignored the sender's last changes. The sender will learn of
 		// that epoch from its owner or, if that owner has failed, in the vote on the next one.
 		return false
-	case m.belowMin && x.State < Leaving: // this node could not decide checks, and the sender still can
+	case m.belowMin && x.State < Leaving:
+		// This node reaches too few members to decide checks, so the partition is better left with the sender.
 		return false
 	}
 	hasAllBuckets := p.version.Complete && p.version.Epoch == from

@@ -52,9 +52,9 @@ func (m *Machine) rankReplica(p *partition, v Version, boot uint64) Version {
 	return v
 }
 
-// unfetchedLog returns the member that has restarted from the last owner's disk, if this node is taking the partition
-// over from a different replica, or else 0. The preferred replica may come from a snapshot that is older than the
-// owner's log of changes. So with Config.MinNodes, the new owner waits for both. Without it, the result is always 0.
+// unfetchedLog returns the partition's last owner if that has restarted with its disk, but this node is taking the partition over
+// from another replica. That replica may be from a snapshot older than the last owner's change log, so with Config.MinNodes this
+// node waits for both. Without MinNodes, or without such a member, it returns 0.
 func (m *Machine) unfetchedLog(i int) uint64 {
 	p := &m.parts[i]
 	ownersDisk := Version{Complete: true, Epoch: p.latest, Seq: ownerSeq}
