@@ -43,13 +43,13 @@ type clockSync struct {
 	provisional bool
 	trust       clocks.Trust
 	peers       map[uint64]*peerClock // by boot ID
-	saved       time.Duration         // the time saved on disk, as a result of offsetOf; 0 if there is none
+	saved       time.Duration         // the time saved on disk minus the monotonic time (see offsetOf); 0 if there is none
 	comparedAt  time.Duration         // when compare last ran
 	lastPeerAt  time.Duration         // when compare last had a peer, or 0
-	system      time.Duration         // the offset of the system clock at lastPeerAt
+	system      time.Duration         // the system clock minus the monotonic time, as of lastPeerAt
 	isSkewed    bool                  // the system clock disagrees with the cluster's time
 	hasUsage    bool                  // this node has owned buckets, as of the last tick
-	overruled   bool                  // see wasOverruled
+	overruled   bool                  // peers have shown that this node has counted usage by a wrong time
 }
 
 // A peerClock estimates a peer's clock from the timestamps of its messages.
@@ -94,7 +94,8 @@ func (cs *clockSync) date() int64 {
 // resume lets the store's clock run on from the time at which its buckets were saved. So a wrong machine clock cannot expire those
 // buckets before this node has compared clocks.
 func (cs *clockSync) resume(saved int64) {
-	if saved == 0 || cs.provisional && saved < cs.clock.Now().UnixNano() { // a snapshot overlaps with the log
+	// A snapshot and the change log overlap in time, so saved times can come out of order. Keep the latest.
+	if saved == 0 || cs.provisional && saved < cs.clock.Now().UnixNano() {
 		return
 	}
 	cs.provisional = true
@@ -106,7 +107,8 @@ func (cs *clockSync) resume(saved int64) {
 	}
 }
 
-// trustInSystemClock ranks a system clock that neither peers nor counted usage have confirmed yet.
+// trustInSystemClock rates the system clock before peers or counted usage have confirmed it. Shortly after a start, a clock that is
+// behind the time saved on disk counts as wrong.
 func (cs *clockSync) trustInSystemClock() clocks.Trust {
 	isBehindDisk := cs.saved != 0 && cs.offsetOf(cs.clock.Machine()) < cs.saved-clocks.Tolerance
 	if isBehindDisk && cs.now() < refutedFor {
@@ -138,7 +140,7 @@ func (cs *clockSync) stamp(n *Note) {
 // receive records the clock readings in a peer's message. Call it before using the message's buckets, which a wrong
 // clock could expire.
 func (cs *clockSync) receive(boot uint64, n *Note, nodes int) {
-	if n.Clock == 0 { // an older release sends no time, so its buckets are dated by the local system clock
+	if n.Clock == 0 { // an older release sends no time, so use the local system clock for its buckets
 		cs.endProvisional()
 		return
 	}

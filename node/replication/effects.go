@@ -110,7 +110,8 @@ func (k *Keeper) send(e ownership.Send) {
 	box.push(envelope{note: Note{Message: e.Message}})
 }
 
-// flushPartition queues all changes that the peer's replica of a partition lacks, followed by the partition's writer ID.
+// flushPartition queues all changes that the peer's replica of a partition lacks, followed by the partition's writer ID, under
+// which the next owner goes on counting usage.
 func (k *Keeper) flushPartition(box *outbox, partition int) {
 	k.flushJournal(box)
 	for _, r := range k.replicas[partition] {

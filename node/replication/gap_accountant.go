@@ -16,10 +16,11 @@ import (
 )
 
 const (
-	// statusEvery is how often this node renews its status in the gap register. It equals the interval of heartbeats,
-	// which carry the status to other nodes.
+	// statusEvery is how often this node renews its status, which says what usage would be lost if it failed now. It equals the
+	// interval of heartbeats, which carry the status to other nodes.
 	statusEvery = 250 * time.Millisecond
-	// exposedFor is how long usage that was merged into a partition, or was still undelivered, counts as unreplicated.
+	// exposedFor is how long this node goes on reporting unreplicated usage after it has merged usage into a partition, or has had
+	// usage that was yet to reach its owner.
 	exposedFor = 2 * statusEvery
 	// compactAfter is how long the cluster must have had no undelivered usage before the store may compact its ledgers,
 	// the usage counters that a quota keeps for each former owner.
@@ -52,25 +53,25 @@ type gapAccountant struct {
 	unbilled      func() []bucket.Omission // Config.Unbilled; may be nil
 	savesToDisk   bool                     // Config.Keeps
 
-	// register has the gaps of the whole cluster. The keeper also uses it directly, to exchange it with other nodes
-	// and to report events of their connections.
+	// register has the whole cluster's gaps in usage reports. The keeper also uses it directly, to exchange it with other nodes and
+	// to report events of their connections.
 	register *gaps.Register
 	quotas   quotaTracker
 
 	updatedAt        time.Duration // when updateStatus last ran
-	exposedUntil     time.Duration // see markExposed
-	unsettledAt      time.Duration // when it was last unsafe to compact ledgers
+	exposedUntil     time.Duration // until then, this node reports that it has unreplicated usage
+	unsettledAt      time.Duration // when it was last unsafe to compact the usage counters of former owners
 	withoutOrphansAt time.Duration // when this node last had no replica whose owner is gone: see custody.orphaned
 	stopped          bool          // this node takes no more checks
-	// finalStatus is set during a full cluster stop, once no node takes checks, if all usage of this node has replicas
-	// then. It is reported from then on, so that the replicas still count when their streams close.
+	// finalStatus freezes this node's status during a full cluster stop, once no node takes checks and all its usage is replicated.
+	// Otherwise that usage would seem unreplicated when the streams to the replicas close.
 	finalStatus *gaps.Status
-	// dropped has, for each cause, the last gap that recordDropped has recorded. The key is the omission without its dates.
+	// dropped has the last gap that recordDropped has recorded for each cause. The key is that value with From and To set to 0.
 	dropped map[bucket.Omission]bucket.Omission
 }
 
-// setView checks for live members whose release has no gap register. Usage from such a node has no record, so quotas
-// may be older than the register knows.
+// setView checks for live members whose release does not record gaps in usage reports. If there is one, it tells the register of
+// gaps that quotas may have usage from before its records begin.
 func (a *gapAccountant) setView(v members.View) {
 	lacksRegister := func(m members.Member) bool { return m.State != members.Dead && m.Protocol < protocol.GapRegister }
 	if slices.ContainsFunc(v[1:], lacksRegister) {
@@ -91,8 +92,8 @@ func (a *gapAccountant) markExposed() { a.exposedUntil = a.now() + exposedFor }
 // isStatusDue reports whether the last status is at least statusEvery old.
 func (a *gapAccountant) isStatusDue() bool { return a.now()-a.updatedAt >= statusEvery }
 
-// updateStatus writes the current status of this node into the register, with the usage that the node has evicted or
-// dropped since the last call. It also tells the store whether it may compact ledgers.
+// updateStatus records in the register of gaps what usage would be lost if this node failed now, and what it has evicted or dropped
+// since the last call. It also tells the store whether it may compact the usage counters of former owners.
 func (a *gapAccountant) updateStatus() {
 	a.updatedAt = a.now()
 	if a.currentLimits != nil {
@@ -104,7 +105,8 @@ func (a *gapAccountant) updateStatus() {
 	}
 	a.addDebts(&s)
 	a.register.Update(s)
-	if !a.savesToDisk { // with a disk, the persister does this once the replicas are saved
+	// Take responsibility for the usage in replicas from failed nodes. With a disk, the persister does so once they are saved.
+	if !a.savesToDisk {
 		a.register.TakeOver(a.withoutOrphansAt)
 	}
 	a.register.Compacted(a.buckets.AllowCompaction(a.ownersToSpare()))
@@ -144,7 +146,7 @@ func (a *gapAccountant) addCustody(s *gaps.Status) {
 	case a.stopped:
 		a.matchExitStatus(s)
 	case c.owned > 0 && a.cluster.MayBeReplaced():
-		s.Pending = true // other nodes may have taken its partitions over, without what it decided last
+		s.Pending = true // other nodes may have taken over this node's partitions, and would lack its latest usage
 	}
 }
 
@@ -154,9 +156,9 @@ func (a *gapAccountant) areReplicasBehind() bool {
 	return recentlyMerged || a.inventory.unacknowledgedAge() > gaps.MaxLag
 }
 
-// matchExitStatus makes the status of a stopped node agree with Keeper.Stranded, which decides the exit status of the
-// process. If other nodes go on, only stranded buckets count as missing. If the whole cluster stops, pending and
-// unreplicated usage counts too.
+// matchExitStatus makes the status of a stopped node agree with Keeper.Stranded, which decides the exit status of the process. If
+// other nodes go on, only buckets that have not reached them count as missing. If the whole cluster stops, pending and unreplicated
+// usage counts too.
 func (a *gapAccountant) matchExitStatus(s *gaps.Status) {
 	stranded, _ := a.inventory.stranded()
 	if !a.cluster.AllStop() {
@@ -167,20 +169,20 @@ func (a *gapAccountant) matchExitStatus(s *gaps.Status) {
 	}
 }
 
-// addDebts adds to a status the operations on billed quotas that this node has yet to deliver to their owners. Those
-// that it has dropped go into the register as gaps.
+// addDebts adds to a status the operations on billed quotas that this node has yet to deliver to their owners. Those that it has
+// dropped are recorded as gaps in usage reports.
 func (a *gapAccountant) addDebts(s *gaps.Status) {
 	if a.unbilled == nil {
 		return
 	}
 	now := a.clockSync.date()
-	correction := now - time.Now().UnixNano() // debts are dated by the local clock, and gaps by the cluster's time
+	correction := now - time.Now().UnixNano() // Config.Unbilled uses the local clock, but gaps use the cluster's time
 	for _, o := range a.unbilled() {
 		if wasDropped := o.To != 0; wasDropped {
 			a.recordDropped(o, correction)
 			continue
 		}
-		if o.Reason == string(usage.Full) { // the owner refused it for lack of memory, and has recorded that itself
+		if o.Reason == string(usage.Full) { // the owner refused the operation for lack of memory, and has recorded the gap itself
 			continue
 		}
 		from := o.From + correction
@@ -195,8 +197,8 @@ func (a *gapAccountant) addDebts(s *gaps.Status) {
 	}
 }
 
-// recordDropped records a gap for operations that this node has given up delivering. Config.Unbilled returns the same
-// ones on every call. They are recorded only once, because a different clock correction would give them other dates.
+// recordDropped records a gap for operations that this node has given up delivering. Config.Unbilled returns the same ones on every
+// call. They are recorded only once, because a different clock correction would give them other timestamps.
 func (a *gapAccountant) recordDropped(o bucket.Omission, correction int64) {
 	cause := o
 	cause.From, cause.To = 0, 0
@@ -212,8 +214,8 @@ func (a *gapAccountant) recordDropped(o bucket.Omission, correction int64) {
 	}
 }
 
-// ownersToSpare returns for how many of a quota's latest former owners the store must keep separate usage counters when
-// it compacts ledgers, or -1 to forbid compaction. Usage that arrives late can be merged exactly only with its counter.
+// ownersToSpare returns how many usage counters the store must keep when it compacts a quota's bucket, or -1 to forbid compaction. A
+// bucket has a counter for each former owner, and the newest are kept. Late usage merges exactly only if its counter still exists.
 func (a *gapAccountant) ownersToSpare() int {
 	settled, sure := a.register.Settled()
 	if !settled || a.cluster.NotReady() != "" || len(a.older.boots) > 0 {
@@ -222,15 +224,15 @@ func (a *gapAccountant) ownersToSpare() int {
 	switch {
 	case a.now()-a.unsettledAt < compactAfter:
 		return -1
-	case !sure: // the disk of a crashed node may still return
+	case !sure: // a crashed node may still restart with usage on its disk
 		return 2 // one counter for the last owner, and one for usage that was set aside during its failover
 	}
 	return 0
 }
 
-// recordClockJump records a gap for each quota whose period has changed because the clock has jumped.
+// recordClockJump records a gap in the usage report of each quota whose period has changed because the clock has jumped.
 func (a *gapAccountant) recordClockJump() {
-	overruled := a.clockSync.wasOverruled() // this clears the flag, so it comes before any return
+	overruled := a.clockSync.wasOverruled() // reading resets this flag, which must happen even if the function returns early
 	if !a.quotas.hasHadBuckets || a.clockSync.provisional {
 		return
 	}
@@ -246,8 +248,8 @@ func (a *gapAccountant) recordClockJump() {
 	}
 }
 
-// waitUntil renews the status and tests a condition on the register, until that holds, the timeout passes or ctx ends.
-// The caller must not hold the keeper's lock. The condition is called with that lock held.
+// waitUntil renews this node's status in the register of gaps until the condition holds, the timeout passes or ctx ends. The caller
+// must not hold the keeper's lock. The condition is called with that lock held.
 func (a *gapAccountant) waitUntil(ctx context.Context, timeout time.Duration, condition func() bool) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

@@ -37,19 +37,19 @@ type (
 // Billing returns the record of the definitions under which quotas have counted usage.
 func (k *Keeper) Billing() *BillingBook { return k.accountant.quotas.book }
 
-// Checked implements node.Witness.
+// Checked records under which definition of a limit a check is decided, for usage reports. It implements node.Witness.
 func (k *Keeper) Checked(set *limits.Set, name string, counted bool) {
 	k.Billing().Checked(set, name, counted)
 }
 
-// CountedSince returns the time at which the records of this cluster begin, in Unix nanoseconds.
+// CountedSince returns the time at which this cluster's records of usage begin, in Unix nanoseconds.
 func (k *Keeper) CountedSince() int64 {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.accountant.register.CountedSince()
 }
 
-// OnLimits must be called with each new set of limits, so that edits are dated exactly.
+// OnLimits must be called with each new set of limits, so that usage reports know the exact time of each edit.
 func (k *Keeper) OnLimits(set *limits.Set) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -72,8 +72,8 @@ func (k *Keeper) Greeted(boot uint64) {
 	k.accountant.register.Greeted(boot)
 }
 
-// DoubtFor returns up to which age an operation on a billed quota should be retried, if it was sent to the peer with
-// the incarnation boot and got no response.
+// DoubtFor returns the maximum age at which an operation on a billed quota should still be retried, if the peer with this boot ID
+// has not responded to it.
 func (k *Keeper) DoubtFor(boot uint64) time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -109,10 +109,11 @@ func (k *Keeper) AcceptGap(ctx context.Context, id string, a usage.Acceptance) (
 	return gap, nil
 }
 
-// PublishGaps saves the register, if the node has a disk, and waits up to a second for the other nodes to acknowledge it.
+// PublishGaps saves the record of gaps in usage reports, if the node has a disk, and waits up to a second for the other nodes to
+// acknowledge it.
 func (k *Keeper) PublishGaps(ctx context.Context) error {
 	k.mu.Lock()
-	sent := k.broadcast(ownership.Beat{}) // every message carries the changes of the register
+	sent := k.broadcast(ownership.Beat{}) // a heartbeat is enough, since every message carries the changed gaps
 	k.mu.Unlock()
 	if k.config.Disk != nil {
 		if _, err := k.SaveChanges(); err != nil {

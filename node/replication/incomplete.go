@@ -19,7 +19,7 @@ import (
 // maxRepairs bounds the full syncs that a node requests per heartbeat, since it cannot know how much memory they need.
 const maxRepairs = 32
 
-// acknowledgement returns the response to last, the latest message of a stream. count includes that message.
+// acknowledgement builds the response to a stream's latest message. count is the number of messages handled, including that one.
 func (k *Keeper) acknowledgement(from *inbound, count uint64, last Note) Heard {
 	ack := Heard{Notes: count, Lost: from.outOfSync, Crowded: k.memory.isCrowded()}
 	from.outOfSync = nil
@@ -39,9 +39,9 @@ func (k *Keeper) acknowledgement(from *inbound, count uint64, last Note) Heard {
 	return ack
 }
 
-// A node becomes crowded when it uses crowdedFrom of its memory budget, and stays so until it uses less than crowdedUntil.
-// Owners take their extra replicas back from a crowded node in a small zone, which frees up to a third of its memory. The
-// gap between the two values keeps the owners from sending those replicas again.
+// A node reports that it is short of memory (crowded) once it uses the fraction crowdedFrom of its budget, until it uses less than
+// crowdedUntil. A node in a small zone gets extra replicas, which owners then move away. That frees up to a third of its memory, so
+// the two values are far enough apart to keep those replicas from coming back.
 const crowdedFrom, crowdedUntil = 0.6, 0.35
 
 // A memoryPressure remembers whether this node is crowded, which means short of memory for more replicas. It needs no

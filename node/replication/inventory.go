@@ -31,7 +31,7 @@ type custody struct {
 	replicaNodes []uint64 // incarnations of the nodes that have a complete replica of an owned partition
 	unreplicated bool     // an owned partition has buckets, but no complete replica
 	undelivered  bool     // this node has usage that the partition's owner may lack
-	orphaned     bool     // this node has a replica whose owner is disconnected, or may lack what the replica has
+	orphaned     bool     // this node has a replica whose owner is disconnected or may lack some of its usage
 }
 
 // custody finds the usage that only this node has, and the nodes that have replicas of the rest.
@@ -53,8 +53,8 @@ func (v *inventory) custody() (total custody) {
 	return total
 }
 
-// hasUndeliveredUsage reports whether this node has buckets of a partition that have yet to reach its owner: in the
-// stash, or in a replica that was read from disk or came from a failed node.
+// hasUndeliveredUsage reports whether this node has buckets of a partition that have yet to reach its owner: set aside for merging,
+// or in a replica that was read from disk or came from a failed node.
 func (v *inventory) hasUndeliveredUsage(partition int, c ownership.Custody) bool {
 	if c.Stash && v.stash.Len(partition) > 0 {
 		return true

@@ -12,12 +12,12 @@ import (
 // good: its node has probably reached --max-memory, and eviction would break the order again.
 
 const (
-	maxSteps            = 2048   // journal steps per message
-	maxStepsSize        = 10_000 // approximate size of the buckets in those steps, in units of bucket.State.Room
-	maxJournaledBuckets = 2048   // buckets in a partition that starts to use the journal, since they must fit into one message
+	maxSteps            = 2048   // journal steps (changes that name a bucket by index) per message
+	maxStepsSize        = 10_000 // approximate size of the buckets in those steps; a bucket without leases counts as 1
+	maxJournaledBuckets = 2048   // largest partition that may switch to the journal, since its buckets must fit into one message
 )
 
-// pendingSteps are steps that were read from the journal of an outbox and not sent yet.
+// pendingSteps are bucket changes that were read from the journal for a peer, and not sent yet.
 type pendingSteps struct {
 	bucket.Steps
 	oldestChange time.Duration // when the first change in them happened
@@ -50,7 +50,7 @@ func (s *pendingSteps) moveInto(env *envelope) bool {
 	return true
 }
 
-// addSteps moves the next journal steps into a message, and reports whether there were any.
+// addSteps moves the next journal steps (bucket changes) into a message, and reports whether there were any.
 func (k *Keeper) addSteps(box *outbox, env *envelope) bool {
 	if len(box.unsent.All) == 0 {
 		k.readSteps(box)
@@ -69,7 +69,7 @@ func (k *Keeper) readSteps(box *outbox) {
 	}
 }
 
-// flushJournal queues all unsent journal steps, so that they arrive before any message that is queued later.
+// flushJournal queues all unsent journal steps (bucket changes), so that they arrive before any message that is queued later.
 func (k *Keeper) flushJournal(box *outbox) {
 	for read := range 2 {
 		if read == 1 {
@@ -83,8 +83,9 @@ func (k *Keeper) flushJournal(box *outbox) {
 	box.steps = bucket.Steps{}
 }
 
-// prepareJournal reports whether a replica should switch to the journal with this message, and creates the outbox's
-// journal if necessary. A partition can feed only one journal, so it does not switch while it has two replicas.
+// prepareJournal reports whether a replica should switch with this message to the journal, which names changed buckets by index
+// instead of by key. It creates the outbox's journal if necessary. A partition can feed only one journal, so it does not switch
+// while it has two replicas.
 func (k *Keeper) prepareJournal(box *outbox, env *envelope, r *replica) bool {
 	if r.journaled || r.byKeyOnly || k.replicas[r.partition][1-r.index] != nil {
 		return false
@@ -93,7 +94,7 @@ func (k *Keeper) prepareJournal(box *outbox, env *envelope, r *replica) bool {
 	isWorthResending := !r.syncing && r.sentByKey > count && box.switchedSize < maxSyncBuckets
 	isDue := r.startsSync || isWorthResending
 	if count > maxJournaledBuckets || !isDue {
-		return false // return early, since Room reads every bucket
+		return false // skip the call of Room below, which reads every bucket
 	}
 	size := k.buckets.Room(r.partition)
 	if size > env.room() && (len(env.states) > 0 || size > maxJournaledBuckets) {
@@ -108,7 +109,8 @@ func (k *Keeper) prepareJournal(box *outbox, env *envelope, r *replica) bool {
 		box.journal = k.buckets.NewJournal()
 	}
 	if !r.startsSync {
-		box.switchedSize += size + 1 // limits the switches per flush, so that they do not delay other changes
+		// A switch to the journal resends a whole partition, so the total per flush is limited, or it would delay other changes.
+		box.switchedSize += size + 1
 	}
 	return true
 }
@@ -135,7 +137,8 @@ func (k *Keeper) resync(box *outbox, partition int, byKeyOnly bool) {
 	}
 }
 
-// applySteps applies a peer's journal steps to the local replicas, and marks those that cannot follow as incomplete.
+// applySteps applies the bucket changes from a peer's journal to the local replicas, and marks those that are out of sync as
+// incomplete.
 func (k *Keeper) applySteps(from *inbound, steps *bucket.Steps) {
 	ended, lost := k.buckets.Follow(from.id, steps)
 	for _, all := range [][]int{ended, lost} {
@@ -147,7 +150,7 @@ func (k *Keeper) applySteps(from *inbound, steps *bucket.Steps) {
 	from.outOfSync = lost
 }
 
-// installInOrder replaces a local replica with the buckets of a chunk, in their order, so that it can follow the journal.
+// installInOrder replaces a local replica with the buckets of a chunk, in their order, so that later changes can name them by index.
 func (k *Keeper) installInOrder(from *inbound, c *Chunk) {
 	if k.buckets.Arrange(c.Partition, from.id, c.States) {
 		k.syncing[c.Partition] = false

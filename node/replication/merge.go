@@ -14,8 +14,8 @@ import (
 // LedgersSince is the first version of the peer protocol in which buckets have ledgers and operations have ids.
 const LedgersSince = protocol.Ledgers
 
-// receiveStash merges buckets that a peer has set aside: into the store if this node owns their partition, and
-// otherwise into this node's stash, to be passed on.
+// receiveStash merges buckets in which a peer has usage that the owner may lack. They go into the store if this node owns their
+// partition. Otherwise they go into the stash, a separate store from which they are passed on to the owner.
 func (k *Keeper) receiveStash(from uint64, c *Chunk) {
 	i := c.Partition
 	if !k.machine.TakesMerge(from, i) {
@@ -42,8 +42,8 @@ type loss struct {
 	onDisk bool // it followed a full restart, while nodes that have the buckets on disk were still missing
 }
 
-// LostSince reports whether this node has taken a partition over without a complete replica since a time, from an owner
-// that has not come back. Nodes of older releases need it, since they neither read nor write the register behind Gaps.
+// LostSince reports whether this node has taken a partition over without a complete replica since a time, from an owner that has
+// not come back. Nodes of older releases need it, since they neither read nor write the shared record of gaps in usage reports.
 func (k *Keeper) LostSince(t time.Time) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -55,7 +55,7 @@ func (k *Keeper) LostSince(t time.Time) bool {
 	return false
 }
 
-// stashFrom adds usage that no other node has to the stash of a partition.
+// stashFrom adds usage that no other node has to the stash of a partition, where it waits to be merged by the owner.
 func (k *Keeper) stashFrom(i int, from *bucket.Store) {
 	k.stash.KeepsUsage(i)
 	k.stash.Undelivered(i, true)
@@ -63,10 +63,11 @@ func (k *Keeper) stashFrom(i int, from *bucket.Store) {
 	k.older.diverged[i] = true
 }
 
-// markStash tells the stash whether a partition has yet to be delivered, which decides what --max-memory evicts first.
+// markStash records whether the buckets set aside for a partition's owner are still undelivered. That decides what --max-memory
+// evicts first.
 func (k *Keeper) markStash(i int) { k.stash.Undelivered(i, k.machine.HasStash(i)) }
 
-// join merges a partition of one store into another.
+// mergePartition merges a partition of one store into another.
 func (k *Keeper) mergePartition(partition int, from, to *bucket.Store) {
 	k.metrics.inexact.Add(float64(from.JoinInto(partition, to)))
 }
@@ -78,7 +79,7 @@ func (k *Keeper) addWriter(env *envelope, r *replica) {
 	})
 }
 
-// setWriter sets the ID under which this node counts a partition's usage: a new one after a claim, and the previous
+// setWriter sets the ID under which this node counts a partition's usage: a new one after a takeover by vote, and the previous
 // owner's after a handover.
 func (k *Keeper) setWriter(e ownership.SetRole) {
 	switch e.Cause {

@@ -14,11 +14,13 @@ type Note struct {
 	Steps   *bucket.Steps     // changes that name buckets by index, or nil; never together with Chunks
 	Chunks  []Chunk
 
-	Clock  int64  // the sender's system clock, in Unix nanoseconds; 0 from an older node
-	Latest int64  // start of the latest quota period at the sender: see bucket.Clock.Latest
+	Clock int64 // the sender's system clock, in Unix nanoseconds; 0 from an older node
+	// Latest is the most recent start of a period among all quotas on the sender, in Unix nanoseconds. It keeps a receiver whose
+	// clock is slightly behind from reopening a period that has ended.
+	Latest int64
 	Gaps   []byte // encoded changes of the register of gaps in usage reports, or nil
 
-	Correction time.Duration // how far Clock is ahead of the time by which the sender decides
+	Correction time.Duration // how far Clock is ahead of the cluster's agreed time, which the sender uses for checks
 	Trust      uint8         // how reliable the sender's corrected time is, as a clocks.Trust
 }
 
@@ -40,7 +42,7 @@ const (
 	Copied  ChunkKind = iota // the owner's buckets, to update a replica
 	Fetched                  // a replica, for a node that claims the partition
 	Merged                   // buckets that were set aside, for the owner to merge
-	Based                    // the partition's writer ID, for the next owner; older nodes send a merge base
+	Based                    // for the next owner: the ID under which usage is counted; older nodes send a merge base
 )
 
 // A Chunk is some buckets of one partition.
@@ -52,8 +54,8 @@ type Chunk struct {
 	Start     bool            // first chunk of a transfer of the whole partition
 	End       bool            // last chunk: the receiver is now up to date
 	InOrder   bool            // has the whole partition in the owner's order, so later changes can come as Steps
-	Number    uint64          // Fetched: the claim's number; Merged: the stash's number; Based: the writer ID
-	Fork      ownership.Epoch // only older nodes read it: see markAsCommon
+	Number    uint64          // Fetched, Merged: identifies the transfer; Based: the ID under which usage is counted
+	Fork      ownership.Epoch // the epoch in which two owners diverged; only older nodes read it: see markAsCommon
 	States    []bucket.State
 }
 

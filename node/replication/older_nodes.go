@@ -17,7 +17,7 @@ import (
 type olderNodes struct {
 	boots    map[uint64]bool // boot IDs of such peers
 	forked   map[int]bool    // partitions that this node claimed while another node may have had newer usage
-	diverged map[int]bool    // partitions whose stash has new usage, and not only backups of dropped replicas
+	diverged map[int]bool    // partitions whose buckets set aside for merging have new usage, not only dropped replicas
 }
 
 func newOlderNodes() olderNodes { return olderNodes{map[uint64]bool{}, map[int]bool{}, map[int]bool{}} }
@@ -31,14 +31,15 @@ func (o *olderNodes) setView(v members.View) {
 	}
 }
 
-// withholds reports whether a partition's stash must not go to a peer: the peer is an older node, which could count
-// usage twice, and the stash has only backups of dropped replicas.
+// withholds reports whether a partition's stash (its buckets set aside for merging) must not go to a peer: the peer is an older
+// node, which could count usage twice, and the stash has only backups of dropped replicas.
 func (o *olderNodes) withholds(partition int, boot uint64) bool {
 	return o.boots[boot] && !o.diverged[partition]
 }
 
-// markAsCommon makes an older node merge a stash by taking the larger usage of each bucket instead of the sum. It marks all usage
-// as common to both sides, with a Fork so high that the node prefers that to its own record. Newer nodes ignore Common and Fork.
+// markAsCommon makes an older node merge a chunk by taking the larger usage of each bucket instead of the sum. It marks all usage
+// as already known to both nodes (Common). It sets Fork, the epoch in which they diverged, so high that the older node trusts that
+// mark over its own record. Newer nodes ignore both fields.
 func markAsCommon(c *Chunk) {
 	c.Fork = ownership.Epoch{Counter: 1 << 61}
 	for i := range c.States {
@@ -55,15 +56,15 @@ func (k *Keeper) recallFrom(boot uint64) {
 	}
 }
 
-// mayRepeatBuckets reports whether a saved partition may have the same bucket twice, and so has to be merged into the
-// store. An older release, whose buckets name no writer, saved the stash of an owned partition beside its buckets.
+// mayRepeatBuckets reports whether a saved partition may have the same bucket twice, and so has to be merged into the store. Older
+// releases, recognized by an unset Writer, saved the buckets that awaited merging beside the live ones.
 func mayRepeatBuckets(saved *datadir.Partition) bool {
 	lacksWriter := func(st bucket.State) bool { return st.Writer == 0 }
 	return saved.Version.Seq == ownerSeq && slices.ContainsFunc(saved.Buckets, lacksWriter)
 }
 
-// labelUnknownWriters gives a writer (the id of the owner that counted the usage) to the buckets that an older release
-// has saved without one. It stands for all writers that began before the save, since no later usage can be included.
+// labelUnknownWriters gives a writer (the id of the owner that counted the usage) to the buckets that an older release has saved
+// without one. The id stands for all owners that began before the save, since no later usage can be included.
 func labelUnknownWriters(saved *datadir.Partition, clock *bucket.Clock) {
 	unknown := bucket.WritersUntil(clock.Machine().Add(-saved.Age))
 	for i := range saved.Buckets {

@@ -8,7 +8,7 @@ import (
 	"github.com/tokenring/tokenring/node/ownership"
 )
 
-// firstClaim is the epoch counter of the first claim of a partition, which has had no owner before.
+// firstClaim is the Epoch.Counter of a partition's first owner. A takeover with a higher counter is a failover.
 const firstClaim = 2
 
 // An ownershipLog counts the partitions that this node gains and loses, for the metrics and the log. They move by the

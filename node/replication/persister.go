@@ -24,8 +24,8 @@ type persistentOwnership interface {
 	Await(ids []string)
 }
 
-// A persister saves the state of a node to disk, and restores it at the next start. A snapshot has all buckets. Between
-// snapshots, a log gets the changes of long-lived buckets. Both also have the gap register.
+// A persister saves the state of a node to disk, and restores it at the next start. A snapshot has all buckets. Between snapshots,
+// a log gets the changes of long-lived buckets. Both also have the register of gaps in usage reports.
 //
 // It runs on the goroutines of its callers, who must not hold the keeper's lock. It takes that lock for short steps,
 // and never holds it during disk I/O. A method that needs both logLock and the keeper's lock takes logLock first.
@@ -42,7 +42,7 @@ type persister struct {
 
 	// Guarded by keeperLock.
 	hasRestored     bool         // at least one partition was read from disk
-	snapshotVersion gaps.Version // version of the gap register in the last snapshot
+	snapshotVersion gaps.Version // version of the register of gaps in usage reports that the last snapshot has
 
 	// logLock is a mutex that is held during a write to the log and during the final snapshot: a send locks it, and a
 	// receive unlocks it. It guards the fields below.
@@ -90,7 +90,7 @@ func (p *persister) restoreOwnership(saved *datadir.Partition) {
 	p.machine.Restore(saved.Number, kept)
 }
 
-// restoreHead loads the node-wide state: the time, the members to wait for, and the gap register. It must run after all
+// restoreHead loads the node-wide state: the time, the members to wait for, and the gaps in usage reports. It must run after all
 // partitions have been restored.
 func (p *persister) restoreHead(h datadir.Head) {
 	p.keeperLock.Lock()
@@ -99,13 +99,13 @@ func (p *persister) restoreHead(h datadir.Head) {
 	p.buckets.Clock().Heard(h.Latest)
 	p.machine.Await(h.Members[min(1, len(h.Members)):]) // the first member is this node, perhaps under a former id
 	p.accountant.register.Restore(gaps.Disk{Notes: h.Notes, Damaged: h.Damaged, Outdated: h.Outdated})
-	if p.hasRestored && len(h.Notes) == 0 { // the buckets were saved by a release without a gap register
+	if p.hasRestored && len(h.Notes) == 0 { // the buckets were saved by a release that did not record gaps in usage reports
 		p.accountant.register.Inherit()
 	}
 }
 
-// currentHead renews this node's status, and returns the node-wide state to save, with the changes of the gap register
-// after the given version. It also returns the register's current version. The keeper's lock must be held.
+// currentHead renews this node's status, and returns the node-wide state to save, with the changes of the register of gaps in usage
+// reports after the given version. It also returns the register's current version. The keeper's lock must be held.
 //
 // Call it before reading the buckets, so that they include all usage up to the time of the saved status.
 func (p *persister) currentHead(after gaps.Version) (datadir.Head, gaps.Version) {
@@ -113,11 +113,11 @@ func (p *persister) currentHead(after gaps.Version) (datadir.Head, gaps.Version)
 	encoded, version := p.accountant.register.Save(after)
 	clock := p.buckets.Clock()
 	h := datadir.Head{Members: p.machine.Companions(), Latest: clock.Latest(), Notes: [][]byte{encoded}, Continued: true}
-	h.Now = max(clock.Now().UnixNano(), h.Latest) // for buckets, time never goes back before the latest period's start
+	h.Now = max(clock.Now().UnixNano(), h.Latest) // a quota period that has ended must not reopen after a restart
 	return h, version
 }
 
-// saveSnapshot writes all buckets and the whole gap register. Only the final snapshot excludes writes to the log.
+// saveSnapshot writes all buckets and all gaps in usage reports. Only the final snapshot blocks writes to the change log.
 func (p *persister) saveSnapshot(final bool) error {
 	if final {
 		// Bring the log up to date in case the snapshot fails or is cut short. Only the snapshot's error is reported.
@@ -162,8 +162,8 @@ func (p *persister) snapshot() (datadir.Head, iter.Seq[*datadir.Partition]) {
 	}
 }
 
-// readPartition returns a partition with its buckets appended to into, and those of its stashed buckets that should be
-// saved. It takes the keeper's lock, so that the epoch and the buckets belong together.
+// readPartition returns a partition with its buckets appended to into, and any buckets set aside for merging that should be saved
+// too. It takes the keeper's lock, so that the epoch and the buckets belong together.
 func (p *persister) readPartition(i int, into []bucket.State) (_ *datadir.Partition, stashed []bucket.State) {
 	p.keeperLock.Lock()
 	defer p.keeperLock.Unlock()
@@ -175,8 +175,8 @@ func (p *persister) readPartition(i int, into []bucket.State) (_ *datadir.Partit
 	return &datadir.Partition{Number: i, Last: kept.Last, Version: kept.Version, Buckets: states}, stashed
 }
 
-// mergeStashed merges stashed buckets into a partition that is about to be saved. They are not just appended, because
-// after a rollback an older release would add up the usage of a bucket that is in the file twice.
+// mergeStashed merges buckets that were set aside for the owner into a partition that is about to be saved. They are not just
+// appended, because after a rollback an older release would add up the usage of a bucket that is in the file twice.
 func (p *persister) mergeStashed(partition *datadir.Partition, stashed []bucket.State) {
 	if len(stashed) == 0 {
 		return
@@ -193,8 +193,8 @@ func (p *persister) mergeStashed(partition *datadir.Partition, stashed []bucket.
 	partition.Buckets, _ = merged.Export(0, -1, math.MaxInt, partition.Buckets[:0])
 }
 
-// saveChanges appends one batch to the log: the changed long-lived buckets, and what has changed in the gap register
-// since the last snapshot. It reports whether the log has grown so large that a snapshot is due.
+// saveChanges appends one batch to the log: the changed long-lived buckets, and what has changed in the register of gaps in usage
+// reports since the last snapshot. It reports whether the log has grown so large that a snapshot is due.
 func (p *persister) saveChanges() (snapshotDue bool, err error) {
 	p.logLock <- struct{}{}
 	defer func() { <-p.logLock }()
@@ -205,7 +205,8 @@ func (p *persister) saveChanges() (snapshotDue bool, err error) {
 	h, _ := p.currentHead(p.snapshotVersion)
 	withoutOrphansAt, hasQuotas := p.accountant.withoutOrphansAt, p.accountant.quotas.hasQuotas()
 	p.keeperLock.Unlock()
-	// With quotas, even a batch without buckets is worth writing: its timestamp narrows the gap that a crash leaves.
+	// With quotas, even a batch without buckets is worth writing: its timestamp shortens the interval that usage reports must flag
+	// as incomplete after a crash.
 	mustWrite := !p.hasAppended || p.appendFailed || hasQuotas
 	if !mustWrite && !p.buckets.HasUnsaved() && !p.stash.HasUnsaved() {
 		return false, nil

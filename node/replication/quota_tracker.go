@@ -26,7 +26,7 @@ type quotaTracker struct {
 	anyBilled bool // at least one quota has keep_usage
 }
 
-// hasQuotas reports whether at least one limit is a quota, or may have had billed usage as one: see Book.InUse.
+// hasQuotas reports whether any limit is a quota, or a former quota may have counted billed usage: see Book.InUse.
 func (t *quotaTracker) hasQuotas() bool { return t.count > 0 || t.book.InUse() }
 
 // update records the quotas of the given limits, and which usage they no longer keep.
@@ -53,7 +53,7 @@ func (t *quotaTracker) addQuota(name string, keep time.Duration) {
 	t.register.AddQuota(name)
 }
 
-// recordNotKept records a gap in the usage of a limit for all time before a date, in Unix nanoseconds.
+// recordNotKept records that reports lack a limit's usage before until, in Unix nanoseconds, because it is no longer kept.
 func (t *quotaTracker) recordNotKept(name string, until int64) {
 	t.register.Omit(bucket.Omission{Name: name, Reason: string(usage.NotKept), To: until})
 }

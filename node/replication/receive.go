@@ -11,9 +11,9 @@ import (
 type inbound struct {
 	boot      uint64
 	id        uint64                // unique among this node's inbound streams
-	outOfSync []int                 // partitions whose journal steps could not be applied, for the next acknowledgement
+	outOfSync []int                 // partitions whose replicas could not apply a change, for the next acknowledgement
 	ignored   map[int]bool          // partitions of which a chunk was ignored since their last full sync began
-	writers   map[int]bucket.Writer // by partition, the writer IDs that the peer has sent ahead of its handovers
+	writers   map[int]bucket.Writer // by partition, the IDs under which the peer counts usage, sent ahead of handovers
 	messages  chan received
 	done      chan struct{} // closed when the stream was cut, or Hear has returned
 	cut       bool          // messages that were read but not yet handled are dropped; guarded by the keeper's lock
@@ -108,7 +108,8 @@ func (k *Keeper) serveInbound(from *inbound, in Incoming) error {
 			if !k.handleMessage(from, r.note) {
 				return errCut
 			}
-			k.Billing().Enforce() // --protect-usage must act on the peer's billing history before its buckets arrive
+			// The message may have said which quotas have billed usage. --protect-usage must act on that before their buckets arrive.
+			k.Billing().Enforce()
 			if err := in.Ack(k.acknowledgement(from, count, r.note)); err != nil {
 				return err
 			}
@@ -128,7 +129,9 @@ func (k *Keeper) handleMessage(from *inbound, n Note) bool {
 	if len(n.Gaps) > 0 && k.accountant.register.Receive(n.Gaps) != nil {
 		return false
 	}
-	if k.accountant.awaitsFinalStatus() { // do it now: after a goodbye, the sender's replicas no longer count
+	// This node is stopping, so record now whether its usage is replicated. If the message is a goodbye, the replicas on its sender
+	// no longer count afterwards.
+	if k.accountant.awaitsFinalStatus() {
 		k.accountant.updateStatus()
 	}
 	if n.Message != nil {
@@ -169,7 +172,8 @@ func (k *Keeper) receiveReplicated(from *inbound, c *Chunk) {
 	}
 	switch {
 	case !k.machine.TakesCopy(from.boot, c.Partition, c.Epoch, c.Seq, c.Start, c.End):
-		if !k.machine.Place(c.Partition).Epoch.After(c.Epoch) { // otherwise the sender's epoch is stale, and it will step down
+		// Remember to request the ignored partition again, unless the sender is an outdated owner, which will step down.
+		if !k.machine.Place(c.Partition).Epoch.After(c.Epoch) {
 			from.ignored[c.Partition] = true
 		}
 	case c.InOrder:

@@ -7,8 +7,8 @@ import (
 	"github.com/tokenring/tokenring/ring"
 )
 
-// routes has the route of each partition. Every check reads one, so that takes no lock. Partitions with equal destinations
-// share one, which therefore stays in the processor's cache.
+// routes says where the checks of each partition go. Every check reads it, so reading takes no lock. Partitions with equal
+// destinations point to the same value, which therefore stays in the CPU cache.
 type routes struct {
 	byPartition [ring.Partitions]atomic.Pointer[destination]
 	recent      map[destination]*destination // guarded by the keeper's lock
@@ -20,7 +20,7 @@ type destination struct {
 	epoch ownership.Epoch
 }
 
-// maxRecentDestinations bounds routes.recent, since epochs keep growing.
+// maxRecentDestinations bounds routes.recent, which would otherwise keep growing as partitions change owners.
 const maxRecentDestinations = 256
 
 func (r *routes) init() {

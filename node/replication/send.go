@@ -31,7 +31,7 @@ type outbox struct {
 
 	// What follows is guarded by the keeper's lock.
 	queue         []envelope      // sent first, in this order
-	exports       []*export       // replicas that the peer has requested, and stashes for it to merge
+	exports       []*export       // replicas that the peer has requested, and buckets for it to merge
 	flushDue      bool            // it is time to send changes
 	nextSyncAt    time.Duration   // full syncs pause until this time
 	sent          uint64          // number of the last message sent
@@ -41,7 +41,7 @@ type outbox struct {
 	journal       *bucket.Journal // changes for the replicas that get them by index; nil until there is such a replica
 	unsent        pendingSteps
 	switchedSize  int          // size of the replicas that have switched to the journal since the last flush
-	gaps          gaps.Version // version of the gap register that was last sent
+	gaps          gaps.Version // version of the register of gaps in usage reports that was last sent
 	unsaved       bool         // the last acknowledgement said that the peer could not write to its disk
 	// incomplete lists the partitions whose replicas at the peer lack buckets, according to its last acknowledgement.
 	incomplete []int
@@ -56,14 +56,14 @@ type outbox struct {
 type envelope struct {
 	note         Note
 	states       []bucket.State // the buckets of all its chunks, concatenated
-	measured     int            // how many of states are included in size
-	size         int            // in units of bucket.State.Room
+	measured     int            // how many elements of states have been added to size
+	size         int            // estimated size of the message; a bucket without leases counts as 1
 	hasData      bool           // it counts against maxInFlight
 	syncSentAt   time.Duration  // when it was sent, if it belongs to a full sync; otherwise 0
 	number       uint64         // its position in the stream, from 1
 	oldestChange time.Duration  // when the oldest change in it happened, or 0
 	synced       []*replica     // the replicas whose full sync it completes
-	delivered    []*export      // the stashes whose last chunk it has
+	delivered    []*export      // the transfers of buckets for merging that this message completes
 	onAck        func()         // called with the keeper's lock held; may be nil
 }
 
@@ -74,12 +74,12 @@ type replica struct {
 	epoch            ownership.Epoch
 	startsSync       bool // the first chunk of its full sync has yet to be sent
 	syncing          bool // the last chunk of its full sync has yet to be sent
-	journaled        bool // it gets changes by index: see journal.go
-	byKeyOnly        bool // the peer has reported it out of sync, so it does not return to the journal
+	journaled        bool // its changes name buckets by index instead of by key: see journal.go
+	byKeyOnly        bool // the peer has reported it out of sync, so its changes always name buckets by key
 	sentByKey        int  // number of buckets that were sent with their keys
 }
 
-// An export is a one-time transfer of a partition's buckets: a replica that a peer has requested, or a stash to merge.
+// An export is a one-time transfer of a partition's buckets: a replica that a peer has requested, or usage for it to merge.
 type export struct {
 	ownership.Export
 	cursor int // where Store.Export continues; -1 at the start
@@ -184,7 +184,8 @@ func (k *Keeper) nextMessage(box *outbox) (envelope, bool) {
 	return env, true
 }
 
-// fillMessage adds buckets to a message. Exports have priority, then changes for replicas, then full syncs.
+// fillMessage adds buckets to a message. Buckets that the peer has requested or must merge come first, then changes for replicas,
+// then full syncs.
 func (k *Keeper) fillMessage(box *outbox, env *envelope) {
 	for len(box.exports) > 0 && env.room() > 0 {
 		e := box.exports[0]
@@ -282,7 +283,7 @@ func (k *Keeper) addChunk(env *envelope, r *replica, c bucket.Changes, before in
 	}
 }
 
-// export queues buckets that another node has asked for, or a stash that it has to merge.
+// export queues buckets that another node has asked for, or whose usage it has to merge.
 func (k *Keeper) export(e ownership.Export) {
 	if e.Merge {
 		k.markStash(e.Partition)
@@ -295,7 +296,7 @@ func (k *Keeper) export(e ownership.Export) {
 	switch obsolete := box.fetches[e.Partition]; {
 	case e.Merge:
 		box.exports = append(box.exports, next)
-	case obsolete != nil: // the peer has abandoned the claim behind its earlier request, and would ignore that response
+	case obsolete != nil: // replace the peer's earlier request: it has abandoned that takeover, and would ignore the response
 		*obsolete = *next
 	default:
 		box.exports, box.fetches[e.Partition] = append(box.exports, next), next

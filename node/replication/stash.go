@@ -13,7 +13,7 @@ import (
 // debtListener lets the Keeper embed a debts.Listener as an unexported field.
 type debtListener = debts.Listener
 
-// recordDelivery tells the gap register that a node has received billed usage that this node had owed for up to age.
+// recordDelivery records, for usage reports, that a node has received billed usage that had waited here for at most age.
 func (k *Keeper) recordDelivery(receiver uint64, age time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -40,7 +40,8 @@ func (k *Keeper) Stash(takes []bucket.Take) (refused []int) {
 			k.older.diverged[i] = true
 			k.eventLocked(func() []ownership.Effect { return k.machine.Stashed(i) })
 			if k.leaving {
-				for _, box := range k.outboxes { // if they were merged locally, replicas must get the changes before the goodbye
+				// If this node has merged the operations itself, its replicas must get the changes before it exits.
+				for _, box := range k.outboxes {
 					k.flushPartition(box, i)
 				}
 			}
@@ -50,7 +51,7 @@ func (k *Keeper) Stash(takes []bucket.Take) (refused []int) {
 	return refused
 }
 
-// Deposit is Stash for a node that is leaving. It returns once other nodes have its whole stash, or ctx ends.
+// Deposit calls [Keeper.Stash] on a node that is leaving, and waits until other nodes have all usage set aside here, or ctx ends.
 func (k *Keeper) Deposit(ctx context.Context, takes []bucket.Take) error {
 	if refused := k.Stash(takes); len(refused) > 0 {
 		return fmt.Errorf("stash %d owed operations: %w", len(refused), bucket.ErrFull)
@@ -61,7 +62,7 @@ func (k *Keeper) Deposit(ctx context.Context, takes []bucket.Take) error {
 	return k.Leave(ctx)
 }
 
-// Redrain waits until a node whose Leave has succeeded has also delivered what it has stashed or received since, or ctx ends.
+// Redrain follows a successful Leave. It waits until other nodes also have the usage that this node has got since, or ctx ends.
 func (k *Keeper) Redrain(ctx context.Context) {
 	k.mu.Lock()
 	drained := k.drained

@@ -58,7 +58,7 @@ func (k *Keeper) wake() {
 	}
 }
 
-// tick runs the periodic work: the state machine's timers, clock comparison, logging and this node's gap status.
+// tick runs the periodic work: the state machine's timers, clock comparison, logging and the status for usage reports.
 func (k *Keeper) tick() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
