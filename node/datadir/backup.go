@@ -63,7 +63,7 @@ func (b *backup) run(w io.Writer) error {
 	if err := b.openBuckets(); err != nil {
 		return err
 	}
-	for _, name := range logs { // after the buckets, so that the limits are at least as new
+	for _, name := range logs { // open the logs after the buckets, so that the archived limits are no older than the buckets
 		if err := b.openLog(name); err != nil {
 			return err
 		}
@@ -81,7 +81,7 @@ func (b *backup) run(w io.Writer) error {
 	return b.write(w, span)
 }
 
-// listLogs returns the names of the logs, such as that of edits.
+// listLogs returns the names of the append-only logs, such as "edits", which has the edits of limits.
 func (b *backup) listLogs() (names []string, err error) {
 	const expected = "expected the --data directory of a node"
 	switch info, err := os.Stat(b.dir.config.Path); {
@@ -167,10 +167,11 @@ func (b *backup) verifyLogs() error {
 	return nil
 }
 
-// openBuckets opens the snapshot and the segments. A segment is removed only after the snapshot that replaces it is in place. So
-// they belong together if the snapshot is still the same afterwards.
+// openBuckets opens the snapshot and the segments of the change log. A segment is removed only after the snapshot that replaces it
+// is in place. So they belong together if the snapshot is still the same afterwards.
 func (b *backup) openBuckets() (err error) {
-	if err := b.readWatermark(); err != nil { // first, since files that are opened later contain at least what it promises
+	// Read the watermark, the known minimum length of the change log, first: files opened later cannot be shorter.
+	if err := b.readWatermark(); err != nil {
 		return err
 	}
 	b.snapshot, err = b.open(snapshotName)
@@ -245,7 +246,7 @@ func (b *backup) verify() (segmentRange, error) {
 		}
 	}
 	first := s.next
-	if first == 0 && len(b.segments) > 0 { // the snapshot of a graceful stop names no segment
+	if first == 0 && len(b.segments) > 0 { // the final snapshot of a graceful stop does not record which segment follows it
 		first = b.segments[0]
 	}
 	return segmentRange{first: first, last: max(first, last)}, nil
@@ -263,7 +264,7 @@ func (r *reader) dropTornWrite() error {
 
 func verifyFile(s *replayState, f *file) error {
 	whole, err := s.read(f)
-	s.head.Notes = nil // they would only take memory
+	s.head.Notes = nil // verification does not use these records, so free their memory
 	if err == nil && !whole {
 		return damagedError(f.f.Name() + " cannot be read completely")
 	}

@@ -103,7 +103,8 @@ func (d *Dir) appendBatch(a *attempt, h Head, parts iter.Seq[*Partition]) error 
 		if _, err := d.addPartitions(w, c.queue, d.config.Clock(), h, parts); err != nil {
 			return err
 		}
-		return w.addEntries(h.Notes) // last, since a reader takes them as proof that the batch is complete
+		// Write the notes (the caller's metadata records) last: a reader takes them as proof that the batch is complete.
+		return w.addEntries(h.Notes)
 	})
 	if errors.Is(err, fs.ErrNotExist) {
 		c.segment = 0
@@ -112,10 +113,12 @@ func (d *Dir) appendBatch(a *attempt, h Head, parts iter.Seq[*Partition]) error 
 	if err != nil {
 		return err
 	}
-	if c.watchdog.superseded(a) { // keep the watermark of the final snapshot
+	// A graceful stop has written its final snapshot meanwhile, so do not overwrite the watermark that it has set.
+	if c.watchdog.superseded(a) {
 		return nil
 	}
-	if err := d.setWatermark(watermark{c.segment, uint64(before)}); err != nil { // excludes this batch, which a crash is allowed to lose
+	// Record the size before this batch as the segment's minimum size, since a crash is allowed to lose the last batch.
+	if err := d.setWatermark(watermark{c.segment, uint64(before)}); err != nil {
 		return err
 	}
 	return d.recordIdentity()
@@ -147,7 +150,7 @@ func (d *Dir) rotate(final bool) (uint64, error) {
 func (d *Dir) removeObsoleteSegments(first uint64, begun Clock) error {
 	var marker error
 	if first == 0 {
-		marker = d.changes.watchdog.stop() // first, since the watchdog may set the watermark
+		marker = d.changes.watchdog.stop() // stop the watchdog first, or it could overwrite the watermark that is set below
 		if err := cmp.Or(d.setWatermark(watermark{atLeast: uint64(begun.Wall.UnixNano())}), d.config.Sync(d.lock)); err != nil {
 			return err
 		}

@@ -33,7 +33,7 @@ type Dir struct {
 
 	lock             *os.File
 	unlock           sync.Once
-	identity         identity    // of the lock file
+	identity         identity    // distinguishes the lock file from a copy of it, as in a restored backup
 	identityRecorded atomic.Bool // this process has written identity into the lock file
 
 	snapshots, logs *ioQueue
@@ -118,7 +118,7 @@ func (d *Dir) prepare() error {
 			if err := os.Remove(d.path(name)); err != nil {
 				return fmt.Errorf("remove an unfinished file: %w", err)
 			}
-		case !strings.Contains(name, "."): // only the snapshot and the logs are checked
+		case !strings.Contains(name, "."): // only the snapshot and the logs, whose names have no dot, are checked
 			var foreign *ForeignError
 			if err := d.checkHeader(name); errors.As(err, &foreign) {
 				return err

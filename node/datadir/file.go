@@ -41,8 +41,8 @@ type file struct {
 
 func (f *file) Close() error { return f.f.Close() }
 
-// read opens a file, positioned after its header and owner record. A damaged header is not an error, since the records after it
-// may be intact.
+// read opens a file, positioned after its header and the record that names its node. A damaged header is not an error, since the
+// records after it may be intact.
 func (d *Dir) read(name string) (*file, error) {
 	f, err := os.Open(d.path(name))
 	if err != nil {

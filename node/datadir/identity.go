@@ -16,7 +16,8 @@ type identity struct {
 // identitySize is the size of an identity in bytes.
 const identitySize = 16
 
-// matches prefers the birth time, since a new file often gets the inode number of one that was just removed.
+// matches reports whether two identities are of the same file. It compares creation times if both are known, since a new file often
+// gets the inode number of one that was just removed.
 func (i identity) matches(other identity) bool {
 	if i.birth != 0 && other.birth != 0 {
 		return i.birth == other.birth
@@ -52,8 +53,8 @@ func (d *Dir) isCopy() bool {
 	return ok && !recorded.matches(d.identity)
 }
 
-// recordIdentity writes the lock file's identity into it, once per Open. That erases the evidence that the directory was a
-// copy, so call it only after a batch or a snapshot, whose notes record that fact, is on disk. Concurrent calls write the same
+// recordIdentity writes the lock file's identity into it, once per Open. That erases the evidence that the directory was a copy, so
+// call it only after a batch or a snapshot, whose Head.Notes record that it was a copy, is on disk. Concurrent calls write the same
 // bytes.
 func (d *Dir) recordIdentity() error {
 	if d.identityRecorded.Load() {

@@ -13,10 +13,10 @@ var errHung = errors.New("the disk does not respond")
 // cancelled, so each write runs in a goroutine, which its caller abandons after a timeout. Until that goroutine returns,
 // further writes fail at once.
 type ioQueue struct {
-	timeoutSeconds int           // how long an operation may run without increasing progress
+	timeoutSeconds int           // how long a write may run without advancing the progress counter
 	sem            chan struct{} // a mutex, held while a caller waits for its operation
 	progress       atomic.Uint64
-	running        chan struct{} // closed when the last operation has returned; sem guards this field and closed
+	running        chan struct{} // closed when the last operation has returned; sem guards this field and the next
 	closed         bool
 }
 
@@ -55,7 +55,7 @@ func (q *ioQueue) run(op func() error) error {
 	return errHung
 }
 
-// read runs op without a timeout. It writes to the caller's memory, so it cannot be abandoned.
+// read runs op without a timeout. A read writes to the caller's memory, so it cannot be abandoned.
 func (q *ioQueue) read(op func() error) error {
 	q.sem <- struct{}{}
 	defer func() { <-q.sem }()
@@ -74,7 +74,7 @@ func (q *ioQueue) busy() bool {
 	}
 }
 
-// close waits for the callers, and reports whether an abandoned operation is still running.
+// close waits for current callers and refuses later ones. It reports whether a write that timed out is still running.
 func (q *ioQueue) close() (hung bool) {
 	q.sem <- struct{}{}
 	defer func() { <-q.sem }()

@@ -8,12 +8,12 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// Ledgers follow all buckets of a partition, where older releases stop reading. So the format stays 1, and a node can be
-// rolled back.
+// A ledger has a bucket's usage counters per owner, for merging. In a partition record the ledgers come after all buckets, where
+// older releases stop reading. So the format version stays 1, and a node can be rolled back.
 
-// Flags that say which fields of a bucket's ledger follow.
+// Flags that say which optional fields of a bucket follow in the record.
 const (
-	hasWriter = 1 << iota // if unset, the bucket has the same writer as the previous one
+	hasWriter = 1 << iota // if unset, the writer (the id of the owner that counted the usage) is the previous bucket's
 	hasWritten
 	hasLedger
 	hasBilling
@@ -21,7 +21,7 @@ const (
 	hasOptions
 	hasLock
 	isLifted
-	isPaused // older releases ignore it, and read the pause as a lockout
+	isPaused // the key's lock is a pause; older releases ignore this flag, and see a lockout
 )
 
 // A ledgerEncoder encodes the ledgers and the other optional fields of a list of buckets.

@@ -13,8 +13,8 @@ import (
 type nonRateEncoder struct {
 	rules, buckets []byte
 	known          map[rule]uint64 // positions of the rules in the table
-	last           rule            // of the previous bucket
-	at             uint64          // position of last
+	last           rule            // the rule of the previous bucket
+	at             uint64          // index of that rule in the table
 	count          uint64
 }
 
@@ -55,7 +55,7 @@ func (e *nonRateEncoder) append(b []byte) []byte {
 // this machine, for example because the time zone is unknown.
 func (d *decoder) nonRateBuckets() []bucket.State {
 	if d.bad || len(d.rest) == 0 {
-		return nil // an earlier release has written the file
+		return nil // the file is from an earlier release, which stored only buckets of rates
 	}
 	rules := make([]*rule, d.count(4))
 	for i := range rules {

@@ -32,8 +32,8 @@ type rule struct {
 type encoder struct {
 	body, rules, buckets    []byte
 	known                   map[rule]uint64 // positions of the rules in the table
-	last                    rule            // of the previous bucket; most have the same as the one before
-	at                      uint64          // position of last
+	last                    rule            // the rule of the previous bucket, cached since most buckets repeat it
+	at                      uint64          // index of that rule in the table
 	nonRates                nonRateEncoder
 	ledgers, nonRateLedgers ledgerEncoder
 	tiers                   tiersEncoder
@@ -130,7 +130,7 @@ func readPartition(body []byte, age time.Duration) *Partition {
 	f := &decoder{rest: body}
 	p := &Partition{Number: int(min(f.nonNegative(), ring.Partitions)), Last: f.epoch()}
 	p.Version = ownership.Version{Complete: f.uvarint() != 0, Epoch: f.epoch(), Seq: f.uvarint()}
-	p.Saved = f.nonNegative() // the caller adds the time of the file
+	p.Saved = f.nonNegative() // relative to the preceding time record, whose timestamp the caller adds
 	age = max(0, age-time.Duration(p.Saved))
 	rules := make([]rule, f.count(5))
 	for i := range rules {
@@ -141,7 +141,7 @@ func readPartition(body []byte, age time.Duration) *Partition {
 		p.Buckets[i] = f.bucket(rules)
 	}
 	others := f.nonRateBuckets()
-	if len(f.rest) > 0 { // not in files of earlier releases
+	if len(f.rest) > 0 { // records of earlier releases end here
 		f.ledgers(p.Buckets)
 		f.ledgers(others)
 	}
@@ -150,7 +150,8 @@ func readPartition(body []byte, age time.Duration) *Partition {
 	}
 	p.Buckets = append(p.Buckets, others...)
 	for i := range p.Buckets {
-		p.Buckets[i] = p.Buckets[i].After(age) // needs the options from the ledgers, which bound a bucket's debt
+		// Refill only now: that needs the limit's options, which bound a bucket's debt and are stored after all buckets.
+		p.Buckets[i] = p.Buckets[i].After(age)
 	}
 	// A bucket that is full again needs no memory.
 	p.Buckets = slices.DeleteFunc(p.Buckets, func(st bucket.State) bool { return st.Empty() })

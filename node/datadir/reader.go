@@ -11,7 +11,7 @@ type reader struct {
 	file    io.ReaderAt
 	size    int64 // of the file
 	at      int64 // offset after the last intact record
-	damaged bool  // something before at could not be read
+	damaged bool  // unreadable data was skipped before that offset
 	body    []byte
 }
 
@@ -87,8 +87,8 @@ func (r *reader) read(at int64) (kind byte, next int64, err error) {
 	return header[0], next, nil
 }
 
-// resync returns the offset of the next intact record after r.at, or io.EOF. Before it scans, it tries first: the end of the
-// damaged record according to its header, or 0 if unknown.
+// resync returns the offset of the next intact record after r.at, or io.EOF. The argument is where the damaged record ends
+// according to its header, or 0 if unknown. That offset is tried before the file is scanned.
 func (r *reader) resync(first int64) (int64, error) {
 	if first == r.size {
 		return 0, io.EOF

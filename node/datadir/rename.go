@@ -93,8 +93,8 @@ func (d *Dir) foreignFiles() (names []string, owner Owner, err error) {
 	return names, owner, nil
 }
 
-// renameFile replaces the owner record of one file. That can change its size, so the watermark has to follow. To remain a lower
-// bound after a crash, the watermark is lowered before a file shrinks, and raised after it grows.
+// renameFile replaces the record that names a file's node. That can change the file's size, so the watermark (its recorded minimum
+// size) has to follow. To remain a lower bound after a crash, it is lowered before a file shrinks, and raised after it grows.
 func (d *Dir) renameFile(name string, from Owner) error {
 	old, err := (&Dir{config: Config{Path: d.config.Path, Cluster: from.Cluster, ID: from.ID}}).read(name)
 	if err != nil {
@@ -145,7 +145,7 @@ func createLike(path string, like os.FileInfo, mode os.FileMode) (*os.File, erro
 	return f, nil
 }
 
-// shiftWatermark adds by to the size in the watermark, if the watermark refers to the named file.
+// shiftWatermark changes the watermark, a segment's recorded minimum size, by some bytes, if it refers to the named file.
 func (d *Dir) shiftWatermark(name string, by int64) error {
 	m, marked := d.readWatermark()
 	if !marked || by == 0 || m.atLeast == 0 || name != segmentName(m.segment) {

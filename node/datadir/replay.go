@@ -23,7 +23,8 @@ func (d *Dir) readChanges(s *replayState) error {
 		d.reportOutdated(s, "the log is missing")
 	}
 	lostMark := !marked && len(all) > 0
-	if lostMark || d.isCopy() { // even after a graceful stop, since the original may have been used again
+	// Even a copy made after a graceful stop may be stale, since a node may have run on the original since.
+	if lostMark || d.isCopy() {
 		d.reportOutdated(s, "it is a copy, such as a restored backup")
 	}
 	if _, err := os.Stat(d.path(failureMarkerName)); err == nil || m == maxWatermark {
@@ -37,14 +38,14 @@ func (d *Dir) readChanges(s *replayState) error {
 	return d.readSegments(s, all, m)
 }
 
-// readSegments replays the change log, and reports a loss if it ends before the watermark.
+// readSegments replays the change log, and reports a loss if it ends before the watermark, its recorded minimum length.
 func (d *Dir) readSegments(s *replayState, all []uint64, m watermark) error {
-	var short bool // the files have less than the watermark promises
+	var short bool // the files have less data than the watermark says was written
 	switch {
 	case m.segment == 0:
 		short = s.ended && s.next == 0 && uint64(s.begun.UnixNano()) < m.atLeast
 	case m != maxWatermark:
-		short = m.segment >= s.next // unless the segment turns out to be long enough
+		short = m.segment >= s.next // assume a loss until the watermark's segment is found to be long enough
 	}
 	s.inChangeLog = true
 	upToMark := 0 // number of batches up to the end of the watermark's segment
@@ -81,9 +82,9 @@ func hasHole(all []uint64, next uint64) bool {
 	return lastOf(needed)-needed[0] >= uint64(len(needed))
 }
 
-// lacksSnapshot reports whether a missing snapshot counts as lost, rather than as never written. It does if the watermark is
-// from a graceful stop, which always writes one. It also does if no segment is left, since only segment 1 could prove that
-// there never was a snapshot. hasHole covers the other cases.
+// lacksSnapshot reports whether a missing snapshot counts as lost, rather than as never written. It does if the watermark m records
+// a graceful stop, which always writes one. It also does if no segment is left, since only segment 1 could prove that there never
+// was a snapshot. hasHole covers the other cases.
 func lacksSnapshot(s *replayState, all []uint64, m watermark) bool {
 	if !s.noSnapshot || m == maxWatermark {
 		return false

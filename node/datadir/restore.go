@@ -14,8 +14,8 @@ var archiveIdentity = identity{birth: math.MaxUint64, inode: math.MaxUint64}
 // A segmentRange is the first and the last segment of a backup. Both are 0 if it was made after a graceful stop.
 type segmentRange struct{ first, last uint64 }
 
-// archivedLock returns the content of a backup's lock file. v0.4.0 ignores the identity, so maxWatermark makes it report a loss
-// too.
+// archivedLock returns the content of a backup's lock file, which marks a restored directory as outdated. v0.4.0 ignores
+// archiveIdentity, so maxWatermark is there to make that release report a loss too.
 func archivedLock(s segmentRange) []byte {
 	b := archiveIdentity.append(maxWatermark.append(nil))
 	b = binary.LittleEndian.AppendUint64(b, s.first)
@@ -37,10 +37,10 @@ func (d *Dir) restoredSegments() (segmentRange, bool) {
 }
 
 // setLeftoversAside renames the segments that were in the directory before an archive was extracted into it. They do not continue
-// the archive's log. Next is the segment that the snapshot names.
+// the archive's log. Next is the first segment after the snapshot.
 func (d *Dir) setLeftoversAside(next uint64) error {
 	restored, ok := d.restoredSegments()
-	if !ok || next > restored.last { // a newer snapshot, which the archive has not replaced, keeps its log
+	if !ok || next > restored.last { // if the snapshot here is newer than the archive, its segments are still needed
 		return nil
 	}
 	all, err := d.segments()

@@ -38,7 +38,8 @@ func (d *Dir) WriteBuckets(h Head, parts iter.Seq[*Partition]) error {
 		}
 		begun := d.config.Clock()
 		err = d.replace(snapshotName, func(w *writer) error {
-			if err := w.addEntries(h.Notes); err != nil { // first, so that a truncated file has them
+			// Write the caller's metadata records first, so that even a truncated snapshot has them.
+			if err := w.addEntries(h.Notes); err != nil {
 				return err
 			}
 			count, err := d.addPartitions(w, d.snapshots, begun, h, parts)
@@ -76,7 +77,7 @@ func (d *Dir) addPartitions(w *writer, l *ioQueue, begun Clock, h Head, parts it
 	}
 	e, began := newEncoder(), time.Now()
 	for p := range parts {
-		after := time.Since(began) // Clock costs a system call, too much for the small partitions of the change log
+		after := time.Since(began) // Config.Clock costs a system call, too much for each small record of the change log
 		if l == d.snapshots {
 			after = d.config.Clock().since(begun)
 		}
@@ -211,10 +212,10 @@ func (d *decoder) time() (Clock, Head) {
 		members[i] = d.text()
 	}
 	h := Head{Members: members, Now: c.Wall.UnixNano()}
-	if !d.bad && len(d.rest) > 0 { // not in files of earlier releases
+	if !d.bad && len(d.rest) > 0 { // time records of earlier releases lack this field
 		h.Latest = int64(d.uvarint())
 	}
-	if !d.bad && len(d.rest) > 0 { // not in files up to v0.4.0
+	if !d.bad && len(d.rest) > 0 { // time records up to v0.4.0 lack this field
 		h.Now = int64(d.uvarint())
 	}
 	return c, h

@@ -6,7 +6,7 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// Tiers follow all ledgers of a partition, where older releases stop reading.
+// The tiers are the last part of a partition record, so older releases stop reading before them.
 
 // A tiersEncoder encodes the tiers (plan, quota and billing day) of the buckets without a rate. Most keys share them, so it
 // writes a table of the distinct values, and an index for each bucket.

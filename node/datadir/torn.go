@@ -7,11 +7,11 @@ import (
 	"os"
 )
 
-// repairLastSegment truncates the last segment where a power loss has torn its last batch. Until a sync returns, pages reach
-// the disk in any order, so intact records may follow the damage. They are removed too: the batch's notes would make it look
-// complete, and once a newer segment exists, the torn write would look like corruption.
+// repairLastSegment truncates the last segment where a power loss has torn its last batch. Until a sync returns, pages reach the
+// disk in any order, so intact records may follow the damage. They are removed too: the batch's closing records (Head.Notes) would
+// make it look complete, and once a newer segment exists, the torn write would look like corruption.
 func (d *Dir) repairLastSegment(n uint64, m watermark) error {
-	if m != maxWatermark && m.segment > n { // a later segment is missing
+	if m != maxWatermark && m.segment > n { // a later segment existed, so damage in this one is not a torn write
 		return nil
 	}
 	f, err := d.read(segmentName(n))
@@ -24,7 +24,8 @@ func (d *Dir) repairLastSegment(n uint64, m watermark) error {
 	}
 	marked := m.segment == n
 	switch {
-	case marked && f.size < int64(fileHeaderSize): // even the header is incomplete; the watermark still shows the loss
+	case marked && f.size < int64(fileHeaderSize):
+		// Even the header is incomplete. Recreate the segment empty: it stays below its recorded size, so the loss is reported.
 		err = d.emptySegment(n)
 	case !torn || tear < int64(fileHeaderSize):
 		return nil
@@ -40,11 +41,11 @@ func (d *Dir) repairLastSegment(n uint64, m watermark) error {
 	return nil
 }
 
-// findTornWrite reads the rest of a segment, and reports whether its last batch is damaged, that is, whether there is damage
-// after the last intact time record. At is where to truncate: the first such damage or, if that is in a note, the batch's first
-// note.
+// findTornWrite reads the rest of a segment, and reports whether its last batch is damaged, that is, whether there is damage after
+// the last intact time record. At is where to truncate: the first such damage or, if that is in one of the Head.Notes, the batch's
+// first note.
 func (r *reader) findTornWrite() (at int64, torn bool, err error) {
-	var notes int64 // offset of the current batch's first note, or 0
+	var notes int64 // offset of the first of the current batch's Head.Notes, or 0
 	for {
 		from := r.at
 		r.damaged = false

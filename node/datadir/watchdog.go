@@ -13,7 +13,7 @@ const (
 	failureMarkerName = "changes.failed"
 	// lateAfter is how long a write of changes may take. With a write per second, a crash then loses at most two seconds.
 	lateAfter = time.Second
-	// markerTimeout is how long Close waits for the marker to be created.
+	// markerTimeout is how long Close waits for the file failureMarkerName to be created.
 	markerTimeout = 5 * time.Second
 )
 
@@ -23,9 +23,9 @@ type watchdog struct {
 	dir *Dir
 
 	mu         sync.Mutex    // guards the fields before fileSem; never held during I/O
-	wantMarker bool          // the marker should exist
-	alarms     uint64        // writes that have failed or were late
-	stops      uint64        // graceful stops
+	wantMarker bool          // the failure marker file should exist
+	alarms     uint64        // number of writes that have failed or were late
+	stops      uint64        // number of graceful stops
 	queued     bool          // an updateInBackground has been started, and has yet to read wantMarker
 	updated    chan struct{} // closed when the last such goroutine has updated the marker; nil if there was none
 	closed     bool
@@ -38,7 +38,7 @@ type watchdog struct {
 // An attempt is one call of AppendBuckets.
 type attempt struct {
 	alarms, stops uint64 // the watchdog's counters when the call began
-	alarmed       bool   // guarded by the watchdog's lock
+	alarmed       bool   // the call was counted as failed or late; guarded by the watchdog's lock
 }
 
 // watch runs a write to the change log, and calls alarm if it fails or is late.
@@ -51,7 +51,7 @@ func (w *watchdog) watch(write func(*attempt) error) error {
 	inTime := timer.Stop()
 	failed := err != nil && !errors.Is(err, errClosed)
 	if failed || !inTime {
-		w.alarm(a) // the timer's goroutine might run only after the next write
+		w.alarm(a) // do not leave this to the timer, whose goroutine might run only after the next write
 	}
 	return err
 }
@@ -79,8 +79,8 @@ func (w *watchdog) updateInBackground(updated chan<- struct{}) {
 	w.queued = false
 	w.mu.Unlock()
 	existed := w.created
-	w.created = false // someone may have removed it
-	_ = w.update()    // the next write tries again
+	w.created = false // create the marker file again, in case someone has removed it
+	_ = w.update()    // if this fails, the next write to the change log tries again
 	isNew := w.created && !existed
 	<-w.fileSem
 	close(updated)
@@ -89,7 +89,7 @@ func (w *watchdog) updateInBackground(updated chan<- struct{}) {
 	}
 }
 
-// finish records the result of an attempt, and updates the marker. It may block on the disk.
+// finish records the result of a write to the change log, and updates the failure marker file. It may block on the disk.
 func (w *watchdog) finish(a *attempt, err error) {
 	if err != nil {
 		w.alarm(a)
@@ -101,10 +101,10 @@ func (w *watchdog) finish(a *attempt, err error) {
 		w.wantMarker = false
 	}
 	w.mu.Unlock()
-	_ = w.update() // the next write tries again
+	_ = w.update() // if this fails, the next write to the change log tries again
 }
 
-// stop removes the marker after the final snapshot of a graceful stop, which includes the changes of all earlier writes.
+// stop removes the failure marker after the final snapshot of a graceful stop, which includes the changes of all earlier writes.
 func (w *watchdog) stop() error {
 	w.fileSem <- struct{}{}
 	defer func() { <-w.fileSem }()
@@ -122,7 +122,7 @@ func (w *watchdog) superseded(a *attempt) bool {
 	return a.stops != w.stops
 }
 
-// update creates or removes the marker, according to wantMarker. The caller holds fileSem.
+// update creates or removes the failure marker file, according to wantMarker. The caller holds fileSem.
 func (w *watchdog) update() (err error) {
 	w.mu.Lock()
 	wantMarker := w.wantMarker
@@ -143,7 +143,7 @@ func (w *watchdog) update() (err error) {
 	return err
 }
 
-// close waits until the marker is up to date, and reports whether that hangs.
+// close waits until the failure marker file is up to date, and reports whether that wait timed out.
 func (w *watchdog) close() (hung bool) {
 	w.mu.Lock()
 	w.closed = true
