@@ -7,14 +7,14 @@ import (
 )
 
 const (
-	connectTimeout = 5 * time.Second        // or Config.Timeout, if that is longer
+	connectTimeout = 5 * time.Second        // bounds opening a connection; Config.Timeout applies if it is longer
 	hedgeAfter     = 500 * time.Millisecond // wait for a reply before another attempt starts in parallel
 	retryPause     = 50 * time.Millisecond  // after an attempt that did not reach Redis
 	refusedPause   = 500 * time.Millisecond // after one that Redis refused, as for a wrong password
 )
 
-// hedged calls try, and calls it again every hedgeAfter while an earlier call runs. A slow attempt so has the
-// whole timeout, and one whose packets were lost does not delay the next.
+// hedged calls try, and calls it again every hedgeAfter while an earlier call runs. So a slow attempt gets the whole timeout, and
+// one whose packets were lost does not delay the next.
 //
 // It returns the first result, or the first error once no call runs. Further results go to discard. Try must
 // return when its context ends.

@@ -11,10 +11,11 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// Lua has no calendar, and the period of a bucket with a billing day depends on its previous one. So each take of a quota
-// with bucket.Billing brings the boundaries around the present, from which the script chooses.
+// Lua has no calendar, so period boundaries are computed here. But if a key has its own billing day, its period depends on its previous
+// one, which only Redis knows. So each check of a quota with bucket.Billing sends several boundaries, and the script chooses.
 
-// A period is the current quota period by a take's limit, which may differ from its bucket's. Its times are Unix microseconds.
+// A period is the current quota period, computed from the limit in a check. The bucket in Redis may be in a different one. The
+// times are Unix microseconds.
 type period struct {
 	id         bucket.PeriodID
 	begin, end int64
@@ -25,7 +26,8 @@ func periodAt(l bucket.Limit, now time.Time) period {
 	return period{bucket.PeriodOf(begin, end), micros(begin), micros(end)}
 }
 
-// actual returns the id of the bucket's period, whose begin and end the script returns if they can differ from p.
+// actual returns the id of the period that the bucket in Redis is in: from the script's reply if that has a start and an end, or
+// else p's.
 func (p period) actual(reply []any) bucket.PeriodID {
 	if len(reply) != 2 {
 		return p.id
@@ -33,7 +35,7 @@ func (p period) actual(reply []any) bucket.PeriodID {
 	begin, _ := reply[0].(int64)
 	end, _ := reply[1].(int64)
 	if begin == p.begin && end == p.end {
-		return p.id // more exact than the script's times
+		return p.id // computed from nanoseconds, while the script has only microseconds
 	}
 	return bucket.PeriodOf(time.UnixMicro(begin), time.UnixMicro(end))
 }
@@ -50,7 +52,8 @@ func (p period) actualEnd(reply []any) int64 {
 // periodKind returns the number by which a bucket remembers the unit and the time zone of its periods.
 func periodKind(l bucket.Limit) int64 { return int64(uint32(xxhash.Sum64String(l.Kind()))) }
 
-// namesPeriod reports whether a take is a refund for one period of a quota. Only the script knows whether the bucket is in it.
+// namesPeriod reports whether a take is a refund for a specific quota period. Only the script knows whether the bucket is still in
+// that period.
 func namesPeriod(t *bucket.Take) bool {
 	return t.Period != 0 && t.Limit.IsQuota() && t.Op() == bucket.OpRefund
 }
@@ -142,7 +145,7 @@ func boundariesAround(l bucket.Limit, now time.Time) (b [5]time.Time) {
 	b[0], _ = l.Period(b[1].Add(-1))
 	for i := 3; i < len(b); i++ {
 		b[i] = b[i-1]
-		if micros(b[i]) < maxTime { // or it might overflow
+		if micros(b[i]) < maxTime { // past maxTime, repeat the boundary, since the next one might overflow
 			_, b[i] = l.Period(b[i])
 		}
 	}

@@ -11,19 +11,20 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// Two arguments of the script depend on the clock of Redis: the period of a quota, and the deadline of a check.
-// If either does not fit, the script changes nothing and returns only its time. The check is then sent once more.
+// Two arguments of the script depend on the clock of Redis: the period of a quota, and the deadline of a check. If Redis's time is
+// outside the period or past the deadline, the script changes nothing and returns only its time. The check is then sent once more.
 
 var errOtherTime = errors.New("the check reached redis after its deadline, or the clock of redis keeps jumping")
 
-// A remoteClock estimates the time on one server. It lags by the time that a reply takes, so a deadline on it leaves room for that.
+// A remoteClock estimates the time on one Redis server. The estimate is behind by the travel time of a reply, so a check that meets
+// a deadline computed from it still has time for its reply to arrive.
 type remoteClock struct {
 	ahead atomic.Int64 // how far it is ahead of the local clock, in nanoseconds; 0 until a reply has shown it
 }
 
 func (c *remoteClock) at(local time.Time) time.Time { return local.Add(time.Duration(c.ahead.Load())) }
 
-// set takes the time from a reply that has just arrived, unless it is zero.
+// set updates the estimate from the server's time in a reply that has just arrived. It ignores a zero time.
 func (c *remoteClock) set(remote time.Time) {
 	if !remote.IsZero() {
 		c.ahead.Store(int64(time.Until(remote)))
@@ -40,7 +41,7 @@ func hasDeadline(t *bucket.Take) bool {
 	return t.Limit.Options().Lockout > 0 || t.DropIfLate && t.Op() == bucket.OpTake
 }
 
-// setDeadline tells the script when the caller or the round trip stops waiting.
+// setDeadline sets the time after which the script must not apply the check: the caller's deadline or the round trip's, if earlier.
 func (j *job) setDeadline(trip context.Context, clock *remoteClock) {
 	deadline, _ := trip.Deadline()
 	if own, ok := j.call.ctx.Deadline(); ok && own.Before(deadline) {
@@ -49,7 +50,7 @@ func (j *job) setDeadline(trip context.Context, clock *remoteClock) {
 	j.args[deadlineArg] = micros(clock.at(deadline))
 }
 
-// otherTime returns the time of Redis if the script has returned nothing else.
+// otherTime returns Redis's time if the reply has nothing else, which is how the script rejects a wrong period or a passed deadline.
 func otherTime(reply *redis.Cmd) (time.Time, bool) {
 	if v, _ := reply.Val().([]any); len(v) == 1 {
 		now, ok := v[0].(int64)

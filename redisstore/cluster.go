@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	reloadPause = 200 * time.Millisecond // least time between two loads of the slots
-	reloadEvery = time.Minute            // most time between them
+	reloadPause = 200 * time.Millisecond // minimum time between two loads of the map of hash slots
+	reloadEvery = time.Minute            // maximum time between two such loads
 )
 
 var errNodeGone = errors.New("redis cluster node does not answer")
@@ -118,7 +118,7 @@ func (c *cluster) watch(ctx context.Context) {
 			sleep(ctx, pauseAfter(err))
 			continue
 		}
-		// The seeds stay, since their names may lead to nodes that have all got new addresses.
+		// Keep trying the hosts from the URL too: their DNS names still work if all nodes get new addresses.
 		nodes = slices.Concat(slots.nodes, c.seeds)
 		sleep(ctx, reloadPause)
 		select {

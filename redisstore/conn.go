@@ -41,11 +41,11 @@ func (a address) dial(ctx context.Context) (*conn, error) {
 	return a.connOver(socket), nil
 }
 
-// connOver turns off all that go-redis does besides sending commands. It must not repeat a command or wait
-// before it sends one. Only the context of a command bounds its time.
+// connOver wraps an open socket in a go-redis client that only sends commands. Retries, backoff and the library's own timeouts are
+// off, so only a command's context bounds its time.
 func (a address) connOver(socket net.Conn) *conn {
 	c := &conn{socket: socket}
-	var used atomic.Bool // go-redis dials in other goroutines
+	var used atomic.Bool // go-redis has been given the socket; atomic, since it dials in other goroutines
 	c.Client = redis.NewClient(&redis.Options{
 		Network:  a.network,
 		Addr:     a.addr,
@@ -79,7 +79,7 @@ func (a address) connOver(socket net.Conn) *conn {
 
 func (c *conn) close() {
 	c.Client.Close()
-	c.socket.Close() // go-redis knows it only after the first command
+	c.socket.Close() // go-redis closes the socket only if it has sent a command on it
 }
 
 // run calls f, and ends the connection if ctx ends meanwhile. go-redis itself heeds only deadlines.
@@ -144,8 +144,8 @@ func (c *conn) probe(ctx context.Context, script *redis.Script, timeout time.Dur
 	})
 }
 
-// unusable returns the error of a SCRIPT command, unless Redis has refused only that command. Checks then
-// use EVAL: see send.
+// unusable returns the error of a SCRIPT command if it makes the connection unusable. It returns nil if Redis has refused only that
+// command, since checks can then use EVAL: see send.
 func (c *conn) unusable(err error) error {
 	if c.greeted && replied(err) && !redis.IsAuthError(err) {
 		return nil

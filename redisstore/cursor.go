@@ -12,31 +12,31 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// ErrCursor is wrapped by the error about a cursor that [Store.Usage] has not returned for the same query.
+// ErrCursor is wrapped by the error for a cursor that did not come from [Store.Usage] with the same query.
 var ErrCursor = errors.New("invalid cursor")
 
 var errForeignCursor = fmt.Errorf("%w: expected the next_cursor of a page for the same limit and period", ErrCursor)
 
-// mostRecent bounds listCursor.recent.
+// mostRecent is how many recently listed keys a cursor remembers, in order to skip those that SCAN repeats.
 const mostRecent = 64
 
 // A listCursor is the position at which a listing continues. It has no node-specific state, so any node can use it.
 type listCursor struct {
 	cursorHead
-	// recent has the hashes of the last keys that were listed from this server, the oldest first. When its table has shrunk,
-	// SCAN repeats the keys just before its cursor, and no others.
+	// recent has the hashes of the last keys that were listed from this server, the oldest first. When Redis's hash table has
+	// shrunk, SCAN repeats the keys just before its cursor, and no others.
 	recent []uint64
 }
 
 // cursorHead is the part of a listCursor that has a fixed size.
 type cursorHead struct {
-	Layout  uint32 // see layout.id
-	Server  uint32 // position in layout.servers
+	Layout  uint32 // layout.id, to detect that keys have moved between servers
+	Server  uint32 // index in layout.servers of the server being scanned
 	Boot    uint32 // hash of the server's run_id: a SCAN cursor means nothing to another process
 	Scan    uint64 // cursor of SCAN
-	Keys    uint64 // in the server's database when the last page began
+	Keys    uint64 // number of keys in the server's database when the last page began
 	Scanned uint64 // about how many of them were visited
-	Listed  uint64 // rows from this server
+	Listed  uint64 // number of rows listed from this server so far
 }
 
 // nextServer moves the cursor to the first key of the next server.

@@ -13,7 +13,7 @@ import (
 // policy responds to them.
 type failureLog struct {
 	log  *slog.Logger
-	last atomic.Int64 // Unix seconds
+	last atomic.Int64 // when a failure was last logged, in Unix seconds
 }
 
 func (c *failureLog) due() bool {

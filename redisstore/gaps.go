@@ -12,8 +12,8 @@ import (
 // gapsKey is the Redis key of the record of gaps in usage reports. It has no colon, so no listing takes it for a bucket.
 const gapsKey = "tokenring{}gaps"
 
-// swapGaps is the script behind SwapGaps. It uses only commands that the ACLs of earlier releases allow. ARGV is the
-// expected tag, the new one, and the new data.
+// swapGaps is the script behind SwapGaps. It uses only commands that the ACLs of earlier releases allow. ARGV is the expected hash
+// of the record (see tagOf), the new hash, and the new data.
 const swapGaps = `
 local time, stored = redis.call('TIME'), redis.call('HMGET', KEYS[1], 'tag', 'data')
 local tag = stored[1] or ''

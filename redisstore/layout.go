@@ -16,8 +16,9 @@ var errMoved = errors.New("keys were moved between servers during the listing, s
 // A layout is how the keys are spread over servers, for a listing that visits these one by one.
 type layout struct {
 	servers []address // in the same order on every node
-	id      uint32    // changes when keys move to another position in servers
-	// owns reports whether checks of a key go to a server. A shard keeps its old keys when another one is added.
+	id      uint32    // hash of the layout; changes when keys move to a server with another index
+	// owns reports whether checks of a key go to a server. After a shard is added, the others still store stale keys, which a
+	// listing must skip.
 	owns func(a address, key string) bool
 	// confirm returns an error if a server knows that the layout no longer holds.
 	confirm func(ctx context.Context, a address, c *conn) error
@@ -32,7 +33,7 @@ func (s *shards) layout(ctx context.Context) (layout, error) {
 		}
 		l.servers, names = append(l.servers, sv.address), append(names, sv.name)
 	}
-	if len(names) == 1 { // leave id 0, since nodes may reach the one server by different addresses
+	if len(names) == 1 { // do not hash a single server's address into l.id, since nodes may reach it by different addresses
 		l.owns = func(address, string) bool { return true }
 		return l, nil
 	}
@@ -51,7 +52,7 @@ func (s *server) refusal() error {
 	return s.closed
 }
 
-// layout loads the slots anew, since those that checks use may be a minute old.
+// layout returns how keys are spread over the cluster. It reloads the slot map, since the cached one may be a minute old.
 func (c *cluster) layout(ctx context.Context) (layout, error) {
 	c.start()
 	known, err := c.loaded(ctx)

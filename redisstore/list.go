@@ -17,7 +17,7 @@ import (
 
 const (
 	scanCount = 256                    // keys per SCAN and per pipeline of reads; small, since Redis runs no check meanwhile
-	pageTime  = 500 * time.Millisecond // after which a page ends, even if it is empty
+	pageTime  = 500 * time.Millisecond // a page of a listing ends after this time, even if it is empty
 )
 
 var (
@@ -28,9 +28,9 @@ var (
 // globEscaper makes a text match only itself in a pattern of SCAN.
 var globEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`, `]`, `\]`)
 
-// Usage returns one page of the keys that have used a quota: at most so many rows, unsorted. The cursor is "" for the first
-// page, and next is "" after the last. A page before that may be short or empty. Any store with the same servers can go on
-// from a cursor. Begin is 0 if an older release has written the bucket of a quota without [bucket.Billing].
+// Usage returns one page of the keys that have used a quota: unsorted rows, whose number the argument most limits. The cursor is ""
+// for the first page, and next is "" after the last. A page before that may be short or empty. Any store with the same servers can
+// go on from a cursor. Begin is 0 if an older release has written the bucket of a quota without [bucket.Billing].
 //
 // A key that has usage throughout the listing is in exactly one page, unless there is an error. An error that wraps
 // ErrCursor ends the listing. Any other says why it is incomplete: the rows are valid, and next leads to the rest.
@@ -45,8 +45,8 @@ func (s *Store) Usage(ctx context.Context, q bucket.UsageQuery, cursor string, m
 	return rows, next, err
 }
 
-// keys is Usage for the keys of a limit of any kind. The caller may delete them meanwhile, so a key can be listed
-// twice. The first byte of a cursor says which kind of limit is being scanned.
+// keys lists keys page by page like Usage, but for any kind of limit, not only quotas. The caller may delete keys meanwhile, so one
+// can be listed twice. The first byte of a cursor says which kind of limit is being scanned.
 func (s *Store) keys(ctx context.Context, q bucket.UsageQuery, cursor string, most int) ([]bucket.KeyUsage, string, error) {
 	kinds := [...]string{"", "quota", "window", "concurrent"}
 	cursor = cmp.Or(cursor, "0")
@@ -75,7 +75,7 @@ func (s *Store) keys(ctx context.Context, q bucket.UsageQuery, cursor string, mo
 
 // A selection says which buckets a listing has.
 type selection struct {
-	kind   string   // as in keyOf
+	kind   string   // the kind of limit, as it appears in Redis keys: see keyOf
 	fields []string // the hash fields whose values are passed to row
 	// row returns the row of a bucket without its key. Used is 0 if the listing leaves it out.
 	row func(key string, values []any, now time.Time) bucket.KeyUsage
@@ -85,7 +85,7 @@ func quotas(row func(storedQuota, time.Time) bucket.KeyUsage) selection {
 	return selection{"quota", quotaFields, func(_ string, values []any, now time.Time) bucket.KeyUsage { return row(parseQuota(values), now) }}
 }
 
-// list is Usage for any selection.
+// list returns one page of the selected buckets. Cursors and errors are as for Usage.
 func (s *Store) list(ctx context.Context, q bucket.UsageQuery, cursor string, most int, sel selection) (_ []bucket.KeyUsage, next string, err error) {
 	p := page{selection: sel, prefix: keyOf(sel.kind, q.Name, ""), most: max(most, 1), shared: s.shared, until: time.Now().Add(pageTime)}
 	if cursor != "" {
@@ -115,10 +115,10 @@ func (s *Store) list(ctx context.Context, q bucket.UsageQuery, cursor string, mo
 	return p.rows, next, cmp.Or(err, moved)
 }
 
-// A page is one call of list.
+// A page is the state of one call of Store.list, which collects one page of rows.
 type page struct {
 	selection
-	prefix string // of the keys in Redis
+	prefix string // common prefix of the Redis keys to list
 	most   int
 	until  time.Time
 	layout layout
@@ -126,7 +126,7 @@ type page struct {
 
 	at   listCursor
 	rows []bucket.KeyUsage
-	seen map[uint64]bool // hashes of the keys that this page and the end of the last one have from the present server
+	seen map[uint64]bool // hashes of the current server's keys in this page and at the end of the previous one
 	full bool
 }
 
@@ -138,7 +138,7 @@ func (p *page) visit(ctx context.Context, a address) error {
 	ctx, cancel := context.WithTimeout(ctx, pageTime+p.shared.connectTimeout)
 	defer cancel()
 	var finished bool
-	var doubt error // the listing of this server can go on, but is not exact
+	var doubt error // set if this server's rows may be inexact, although the listing can go on
 	err := a.visit(ctx, func(c *conn) (err error) {
 		before, rows := p.at, len(p.rows)
 		if err := p.greet(ctx, c); err != nil {
@@ -160,7 +160,7 @@ func (p *page) visit(ctx context.Context, a address) error {
 	return cmp.Or(err, doubt)
 }
 
-// greet records the server's process and size in the cursor. It fails if the cursor is from another process.
+// greet records the Redis server's run_id and number of keys in the cursor. It fails if the cursor is from another Redis process.
 func (p *page) greet(ctx context.Context, c *conn) (err error) {
 	if p.at.Keys, err = c.DBSize(ctx).Uint64(); err != nil {
 		return err
@@ -203,11 +203,12 @@ func (p *page) scan(ctx context.Context, a address, c *conn) (finished bool, err
 			finished = next == 0
 			p.full = len(rows) == room || time.Now().After(p.until)
 			count = min(2*count, scanCount)
-		case count > 1 && 2*room >= p.most: // COUNT is only a hint, and a cursor cannot point into a reply
+		case count > 1 && 2*room >= p.most:
+			// SCAN returned more rows than fit, since COUNT is only a hint. A cursor cannot resume within a reply, so ask for fewer.
 			count = min(count/2, room)
 		case count > 1:
 			p.full = true
-		default: // the next page reads this bucket of the table again, and skips the recent keys
+		default: // even COUNT 1 returned too many rows. The next page repeats this SCAN, and skips the keys that were listed
 			p.add(rows[:room])
 			p.full = true
 		}
@@ -247,7 +248,7 @@ func (p *page) read(ctx context.Context, a address, c *conn, keys []string) (row
 	for i, hash := range hashes {
 		fields, err := hash.Result()
 		if redirected(err) {
-			continue // layout.confirm reports it
+			continue // the key has moved to another Redis node, which layout.confirm reports later
 		} else if err != nil {
 			return nil, err
 		}

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// A Memory says what one Redis server does when its memory is full. With most policies it evicts keys, and an
-// evicted bucket is full again.
+// A Memory says what one Redis server does when its memory is full. With most policies it evicts keys, and an evicted bucket starts
+// again with all its tokens.
 type Memory struct {
 	Server  string // address of the server
 	Policy  string // its maxmemory-policy
@@ -23,7 +23,7 @@ type Memory struct {
 // Drops reports whether the server may evict buckets.
 func (m Memory) Drops() bool { return m.Bounded && m.Policy != "noeviction" }
 
-// Memories asks all servers. The error names each server that did not answer, and the result leaves it out.
+// Memories returns the eviction settings of all servers. The error names each server that did not answer, and the result leaves it out.
 func (s *Store) Memories(ctx context.Context) ([]Memory, error) {
 	servers, err := s.router.all(ctx)
 	var all []Memory

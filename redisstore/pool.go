@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	connections = 2           // to each server: one can send while the other waits for replies
-	probeEvery  = time.Second // one idle connection is probed each time
+	connections = 2           // connections per Redis server: one can send while the other waits for replies
+	probeEvery  = time.Second // interval between health checks, each of one idle connection
 )
 
 var errConnecting = errors.New("no connection yet")
@@ -79,7 +79,7 @@ func (s *server) opened(c *conn) {
 	s.releaseLocked(c)
 }
 
-// unreachable makes checks fail with err, unless another connection serves them.
+// unreachable handles a failed attempt to connect: if no other connection is open, checks fail with err.
 func (s *server) unreachable(err error) {
 	s.mu.Lock()
 	down := s.open == 0
@@ -92,8 +92,8 @@ func (s *server) unreachable(err error) {
 	}
 }
 
-// stopWaiting ends the wait of checks for a connection, while the attempt goes on. It logs nothing, since
-// that would suppress the message about how the attempt ends.
+// stopWaiting fails the checks that wait for a connection, while the attempt to connect goes on. It logs nothing: the log is rate
+// limited, so that would suppress the attempt's own error.
 func (s *server) stopWaiting() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -28,11 +28,11 @@ func (s *Store) Prolong(ctx context.Context, name string, billing bucket.Billing
 	}
 	return s.rewriteAll(ctx, name, quotas(outdated), func(t *bucket.Take) bool {
 		current(t)
-		return t.Limit.Billing() != bucket.Billing{} // an override may be of another kind
+		return t.Limit.Billing() != bucket.Billing{} // skip a key whose override is not a quota with billing
 	})
 }
 
-// ProlongWindow is Prolong for the buckets of a limit whose window has become longer.
+// ProlongWindow extends the expiry of the stored buckets of a limit whose window has become longer, as Prolong does for quotas.
 func (s *Store) ProlongWindow(ctx context.Context, name string, current func(*bucket.Take)) (rewritten int, first error) {
 	isWindow := func(t *bucket.Take) bool {
 		current(t)

@@ -88,7 +88,7 @@ import (
 // ErrClosed is the error of a check that comes after Close.
 var ErrClosed = errors.New("redis store is closed")
 
-// errOpen marks an outcome that is not written yet.
+// errOpen is the placeholder in the outcome of a check that has no result yet.
 var errOpen = errors.New("not answered")
 
 // Config says how a Store is built. Zero values stand for the defaults.
@@ -129,7 +129,7 @@ type Store struct {
 	idle   int64 // IdleTTL in milliseconds
 	shared *shared
 
-	uptime atomic.Pointer[func() time.Duration] // time since Informed was first called; nil until then
+	uptime atomic.Pointer[func() time.Duration] // time since the node has had all edits of limits (see Informed), or nil
 
 	gapsConn spare // the connection for SwapGaps
 }
@@ -137,7 +137,7 @@ type Store struct {
 // shared is what all servers of a store use together.
 type shared struct {
 	timeout        time.Duration // Config.Timeout
-	connectTimeout time.Duration // of opening a connection
+	connectTimeout time.Duration // timeout for opening a connection
 	probeEvery     time.Duration // between two probes of a server
 	script         *redis.Script
 	clock          func(context.Context, redis.Pipeliner) *redis.TimeCmd // reads the clock that the script uses, for listings
@@ -209,7 +209,8 @@ func (s *Store) Take(ctx context.Context, takes []bucket.Take, out []bucket.Outc
 	groups := make(map[*server][]*job, 1)
 	for i := range takes {
 		j := &job{call: c, index: i, key: storeKey(&takes[i]), take: takes[i]}
-		// Each kind has its own keys, so a bucket always has the kind of its take.
+		// An operation that does not fit its kind of limit is refused without asking Redis. Each kind has its own Redis keys, so
+		// the stored bucket cannot be of another kind.
 		if t := &takes[i]; !t.Op().Fits(t.Limit) {
 			j.finish(bucket.Outcome{Decision: bucket.Mismatch(t.Limit)})
 		} else if sv, err := s.prepare(j); err != nil {
@@ -271,14 +272,14 @@ func (c *call) leave() {
 // A job is one check on its way to a server.
 type job struct {
 	call    *call
-	index   int // of the check in the call
+	index   int // position of the check in the call of Take
 	key     string
 	args    []any       // arguments of the script
 	take    bucket.Take // a copy, since the caller may return first
 	refusal error       // why Redis has refused to write; the job is a dry run then
-	period  period      // of a quota, as in args
-	expires bool        // see hasDeadline
-	retimed bool        // it was sent again after the script had returned only its time
+	period  period      // for a quota, the period that args was encoded for
+	expires bool        // Redis must not apply the check after its deadline: see hasDeadline
+	retimed bool        // it was already resent once with the time that Redis had returned
 	asking  bool        // sent with ASKING, to a cluster node that is still importing the slot
 	hops    int         // how many redirections it has followed
 }
@@ -289,7 +290,7 @@ func (j *job) encode(now time.Time) (err error) {
 		return err
 	}
 	if j.refusal != nil {
-		j.args[chargeArg] = readOnly // even a peek would write
+		j.args[chargeArg] = readOnly // Redis refuses writes, and without this flag the script writes even for a peek
 	}
 	if j.take.Limit.IsQuota() {
 		j.period = periodAt(j.take.Limit, now)

@@ -12,8 +12,8 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// A Redis that cannot write stops a script at its first write, so nothing was charged. It can still read, and a denial needs no
-// more. So the check is sent again as a dry run, which costs nothing while Redis is healthy.
+// A Redis that cannot write stops a script at its first write, so nothing was charged. It can still read, which is enough to deny a
+// check. So the check is sent again as a dry run. This adds no work while Redis is healthy.
 
 // refusals has the error codes with which Redis refuses a write, and what the log says about each.
 var refusals = map[string]string{
@@ -40,7 +40,7 @@ func (s *Store) RefusedWrites() map[string]uint64 {
 	return counts
 }
 
-// errReadOnly ends a connection, since its address may lead to the new primary by now.
+// errReadOnly closes a connection to a read-only replica. After a failover, the same address may lead to the new primary.
 var errReadOnly = errors.New("the connection leads to a replica")
 
 // refusalCause returns a key of refusals, or "" for another error.
@@ -72,12 +72,12 @@ type refusal struct {
 	at    time.Time
 }
 
-// refusalLasts is how long checks stay read-only after Redis has refused a write. A full Redis accepts a few writes as
-// keys expire. Those must go to the node's unwritten usage, which is retried more often than this, or Redis would allow
-// the same tokens again.
+// refusalLasts is how long checks stay read-only after Redis has refused a write. A full Redis accepts a few writes as keys expire.
+// They are needed for usage that the node has allowed but not yet written, which it retries within this time. If new checks got
+// those writes, Redis would allow the same tokens again.
 const refusalLasts = 500 * time.Millisecond
 
-// refused reports a refusal. It turns the job into a dry run that has to be sent, or finishes it.
+// refused counts and logs a write that Redis has refused. It returns true if the job must be resent as a dry run, or else fails it.
 func (s *server) refused(j *job, reply error) (again bool) {
 	cause, err := refusalCause(reply), fmt.Errorf("write to redis %s: %w", s.name, reply)
 	s.lastRefusal.Store(&refusal{cause, err, time.Now()})
@@ -98,8 +98,9 @@ func (s *server) recentRefusal() *refusal {
 	return nil
 }
 
-// anticipateRefusal treats a new job as refused if the server has just refused a write. That includes dry runs, which would miss
-// unwritten charges. Concurrency limits are exempt after OOM: their script deletes before it writes, which a full Redis accepts.
+// anticipateRefusal treats a new job as refused if the server has just refused a write. That includes dry runs, since Redis lacks
+// the usage that could not be written. Concurrency limits are exempt after OOM: their script deletes before it writes, which a full
+// Redis accepts.
 func (s *server) anticipateRefusal(j *job) {
 	if last := s.recentRefusal(); last != nil && (last.cause != "OOM" || !j.take.Limit.Concurrent()) {
 		j.makeDry(last.err)
@@ -122,8 +123,8 @@ func (j *job) makeDry(refusal error) bool {
 	return true
 }
 
-// unwritten returns the outcome of a refused job, given that of its dry run. Denials and peeks need no write, and are
-// returned unchanged.
+// unwritten returns the outcome of a job whose write Redis has refused, given the outcome of its dry run. Denials and peeks need no
+// write, and are returned unchanged.
 func (j *job) unwritten(dry bucket.Outcome) bucket.Outcome {
 	switch {
 	case dry.Err != nil:

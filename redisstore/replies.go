@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// These bound what one reply may announce. The longest valid reply is the list of slots of a large cluster.
+// These bound the lengths that one Redis reply may declare. The longest valid reply is the list of slots of a large cluster.
 const (
 	mostValues = 1 << 18
 	mostText   = 1 << 20 // bytes of one string
@@ -33,7 +33,7 @@ type checkedSocket struct {
 	syscall.Conn
 }
 
-// A checkedConn parses all replies as they are read, to check what they announce.
+// A checkedConn parses all replies as they are read, to check the lengths of strings and arrays that they declare.
 type checkedConn struct {
 	net.Conn
 	line   []byte // beginning of the present line
@@ -61,7 +61,7 @@ func (r *checkedConn) follow(p []byte) bool {
 		c := p[0]
 		p = p[1:]
 		if c != '\n' {
-			if len(r.line) < 32 { // a valid number is shorter
+			if len(r.line) < 32 { // keep only the start of a line, which is enough for any valid length
 				r.line = append(r.line, c)
 			}
 			continue
@@ -74,7 +74,7 @@ func (r *checkedConn) follow(p []byte) bool {
 	return true
 }
 
-// value parses a line, which is a value or announces one, and reports whether it is within the bounds.
+// value parses one line of a reply, a simple value or the header of a string or array, and reports whether it is within the bounds.
 func (r *checkedConn) value() bool {
 	if r.open == 0 {
 		r.open, r.values = 1, 0
@@ -92,7 +92,7 @@ func (r *checkedConn) value() bool {
 		}
 		return err == nil && size <= mostText
 	case '%', '|':
-		values *= 2 // each value has a key
+		values *= 2 // a map declares its number of pairs, each a key and a value
 		fallthrough
 	case '*', '~', '>':
 		r.open += values

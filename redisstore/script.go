@@ -17,8 +17,8 @@ import (
 //go:embed lua/*.lua
 var luaFiles embed.FS
 
-// source is the script. A file can use the local names of those before it. Rates come first among the kinds, since Lua
-// creates each function that it passes anew for every check.
+// source is the Lua script, concatenated from files that can each use the local names of earlier ones. Rate limits come before the
+// other algorithms, so that their checks return early: on every run, Lua creates each function whose definition it passes.
 var source = concatenate("take", "once", "lockout", "rate", "billing", "tier", "quota", "window", "concurrent")
 
 func concatenate(names ...string) string {
@@ -33,10 +33,11 @@ func concatenate(names ...string) string {
 	return script.String()
 }
 
-// nanosecond is the refill per microsecond (n in lua/rate.lua) of a bucket that counts in nanoseconds.
+// nanosecond is how many units refill per microsecond (n in lua/rate.lua) if a bucket's unit is one nanosecond of refill time.
 const nanosecond = 1000
 
-// maxUnits bounds the capacity of a bucket with its reservations, and how many units refill in a microsecond.
+// maxUnits bounds the capacity of a bucket with its reservations, and how many units refill in a microsecond. A unit is a fraction
+// of a token. The bound keeps Lua's floating-point numbers exact.
 const maxUnits = 1 << 51
 
 // maxTime is the latest time in microseconds since 1970 that the script can count with.
@@ -111,7 +112,7 @@ const (
 // readOnly is the value at chargeArg for a dry run.
 const readOnly = 2
 
-// errPause wraps bucket.ErrLimit, since Redis works and another attempt would not help.
+// errPause rejects pausing a key, which the script cannot do. It wraps bucket.ErrLimit, since Redis works and a retry would not help.
 var errPause = fmt.Errorf("%w in redis: the scripts cannot pause a key: expected a store in memory", bucket.ErrLimit)
 
 // scriptArgs returns the arguments of the script: see ARGV in lua/take.lua. Now is what time it is in Redis, as
@@ -122,8 +123,8 @@ func (s *Store) scriptArgs(t *bucket.Take, now time.Time) ([]any, error) {
 	}
 	n, d, err := units(t.Limit)
 	if tokens, per := t.Limit.Rate(); t.Replace && t.Limit.Kind() == "" && tokens == 1 {
-		// Each such check brings its own rate, so the script counts in nanoseconds of refill time, which all rates have
-		// in common.
+		// With Take.Replace, each check may bring a different rate, so the script counts in nanoseconds of refill time, which all
+		// rates have in common.
 		n, d = nanosecond, int64(per)
 		if t.Limit.FillTime() > maxUnits {
 			err = fmt.Errorf("%w in redis: the bucket fills in %v: expected at most 26 days, by a smaller burst or a higher rate",
@@ -196,7 +197,7 @@ func (s *Store) scriptArgs(t *bucket.Take, now time.Time) ([]any, error) {
 	return append(args, last...), nil
 }
 
-// lastArgs returns the arguments from flags on, or nil if the take needs none.
+// lastArgs returns the script's optional arguments, starting at "flags" (see lua/take.lua), or nil if the take needs none.
 func lastArgs(t *bucket.Take) []any {
 	var tier bucket.Tier
 	var day uint8
@@ -225,7 +226,7 @@ func lastArgs(t *bucket.Take) []any {
 	return nil
 }
 
-// optionsArg returns options as the script stores them.
+// optionsArg encodes a limit's lockout and longest wait as the script stores them.
 func optionsArg(o bucket.Options) string {
 	if o == (bucket.Options{}) {
 		return ""
@@ -235,12 +236,12 @@ func optionsArg(o bucket.Options) string {
 
 func ceilMicros(d time.Duration) int64 { return (d + time.Microsecond - 1).Microseconds() }
 
-// micros returns a time as the script counts it.
+// micros converts a time to the script's format: Unix microseconds, capped at maxTime.
 func micros(t time.Time) int64 { return min(t.UnixMicro(), maxTime) }
 
 func idArgs(t *bucket.Take) (id, age string) {
 	if t.ID.Seq != 0 {
-		id = fmt.Sprintf("%016x", t.ID.Stream+t.ID.Seq) // stream ids are random, so the sums of different streams do not collide
+		id = fmt.Sprintf("%016x", t.ID.Stream+t.ID.Seq) // ID.Stream is a random 64-bit number, so the sum is unique in practice
 	}
 	if t.Repeat {
 		age = strconv.FormatInt(max(time.Since(time.Unix(0, t.ID.Sent)).Milliseconds(), 0)+1, 10)
@@ -248,7 +249,8 @@ func idArgs(t *bucket.Take) (id, age string) {
 	return id, age
 }
 
-// errForgotten wraps bucket.ErrLimit, since Redis works and another attempt would not help.
+// errForgotten says that Redis no longer knows whether a retried operation was applied. It wraps bucket.ErrLimit, since Redis works
+// and another retry would not help.
 var errForgotten = fmt.Errorf("%w in redis: too many operations on the key to tell whether this one was applied", bucket.ErrLimit)
 
 // outcome reads the reply to a job, and the time of Redis if the reply has it.
@@ -281,14 +283,14 @@ func (j *job) outcome(reply *redis.Cmd) (o bucket.Outcome, now time.Time) {
 	return o, now
 }
 
-// replyTimes are what lockout.lua adds to a reply.
+// replyTimes are the times that lua/lockout.lua appends to a reply: the caller's wait, the rest of a lockout, and Redis's time.
 type replyTimes struct {
 	wait, locked time.Duration
-	now          time.Time // of Redis
+	now          time.Time // the time on Redis's clock
 	lockBegan    bool
 }
 
-// cutTimes removes the times from the end of a reply. It leaves invalid ones for decision to refuse.
+// cutTimes splits the replyTimes off the end of a reply. Invalid ones stay in it, so that the function decision rejects the reply.
 func cutTimes(values []any) (rest []any, times replyTimes) {
 	if len(values) == 0 {
 		return values, times

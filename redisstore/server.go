@@ -25,7 +25,7 @@ type server struct {
 	address address
 	name    string
 	shared  *shared
-	cluster *cluster // the cluster of this node; nil for a single server or a shard
+	cluster *cluster // the Redis Cluster that this server is in; nil for a single server or a shard
 
 	clock       remoteClock
 	lastRefusal atomic.Pointer[refusal]
@@ -37,8 +37,8 @@ type server struct {
 	idle   []*conn            // the one that was used last is at the end
 	open   int                // connections, idle or in use
 	closed error              // why new checks are refused; nil while the server is in use
-	// While no connection is open, checks wait for one. When an attempt has failed or the timer overdue has
-	// fired, they fail with down instead.
+	// While no connection is open, checks wait for one. Once an attempt to connect has failed or this timer has fired, they fail
+	// with the error in the field down instead.
 	overdue  *time.Timer
 	down     error
 	failures int // consecutive round trips that have broken their connection
@@ -127,8 +127,8 @@ func (s *server) send(c *conn, jobs []*job) (unsent []*job, broken error) {
 	return jobs, broken
 }
 
-// ask sends one pipeline and answers its checks. It returns those to send again: the connection had ended
-// before, Redis did not know the script, its clock shows another time, or it has refused to write.
+// ask sends one pipeline and answers its checks. It returns those to send again: the connection had ended before, Redis did not
+// know the script, its time did not fit the check's period or deadline, or it has refused to write.
 func (s *server) ask(c *conn, jobs []*job) (again []*job, broken error) {
 	ctx, cancel := context.WithTimeout(context.Background(), s.shared.timeout)
 	defer cancel()
@@ -169,7 +169,9 @@ func (s *server) ask(c *conn, jobs []*job) (again []*job, broken error) {
 		case j.refusal == nil && refusalCause(err) != "":
 			if refusalCause(err) == "READONLY" {
 				broken = errReadOnly
-				s.succeeded() // the server responds, so the dry runs may wait for another connection
+				// The server did respond. Reset its failure count, so that the checks to resend wait for a new connection instead
+				// of failing.
+				s.succeeded()
 			}
 			if s.refused(j, err) {
 				again = append(again, j)

@@ -21,7 +21,7 @@ type slotMap struct {
 }
 
 type slotRange struct {
-	last    int // slot
+	last    int // the last hash slot of the range
 	primary string
 }
 
@@ -39,7 +39,8 @@ func (a address) loadSlots(ctx context.Context) (m *slotMap, err error) {
 
 // readSlots is loadSlots on an open connection.
 func (a address) readSlots(ctx context.Context, c *conn) (*slotMap, error) {
-	// Redis 5 and 6 have no CLUSTER SHARDS. The parser of go-redis refuses the null host of an unknown endpoint.
+	// Use CLUSTER SLOTS, since Redis 5 and 6 have no CLUSTER SHARDS. Send it as a raw command, since go-redis's parser refuses the
+	// null host of an unknown endpoint.
 	reply, err := c.Do(ctx, "cluster", "slots").Slice()
 	if err != nil {
 		return nil, err
@@ -88,8 +89,8 @@ func element[T any](array any, i int) (value T, ok bool) {
 	return value, ok
 }
 
-// reachable completes an address that the node at origin has named. An unknown host is empty, "?" or loopback. A node
-// that serves only TLS may name port 0.
+// reachable completes an address that the Redis node at origin has reported. Origin's host replaces one that is empty, "?", or
+// loopback on a remote node. Origin's port replaces port 0, which a node that serves only TLS may report.
 func reachable(addr, origin string) string {
 	colon := strings.LastIndexByte(addr, ':') // Redis writes IPv6 addresses without brackets
 	if colon < 0 {

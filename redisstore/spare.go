@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// A spare keeps one connection open between regular calls that must not delay checks.
+// A spare keeps an extra connection open for periodic commands, so that they do not delay checks.
 type spare struct {
 	mu     sync.Mutex // guards what follows
 	idle   *conn

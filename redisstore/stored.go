@@ -11,8 +11,8 @@ import (
 // quotaFields are the fields of a quota's hash that parseQuota reads. lua/quota.lua explains them.
 var quotaFields = []string{"burst", "level", "end", "period", "previous", "billing", "span", "tier", "earlier", "named"}
 
-// A storedQuota is the bucket of a quota as it was last written. Times are Unix nanoseconds. Without billing, next is 0.
-// If an older release has written such a bucket, it has only the usage and the end of last.
+// A storedQuota is the bucket of a quota as it was last written. Times are Unix nanoseconds. Without billing, next is 0. If an
+// older release has written such a bucket, only last.Used and last.End are known.
 type storedQuota struct {
 	last     bucket.KeyUsage // the period of the last write, which may have ended
 	next     int64           // end of the period after that
@@ -21,7 +21,7 @@ type storedQuota struct {
 
 	burst         int64
 	tier, earlier storedTier
-	named         string // see bucket.Customer
+	named         string // the plan that the caller last asked for: see bucket.Customer
 }
 
 // parseQuota reads the values of quotaFields. A missing one counts as 0.
@@ -50,7 +50,7 @@ func parseQuota(values []any) (b storedQuota) {
 	return b
 }
 
-// numbers returns the first numbers of a field, which has a space between them.
+// numbers parses up to three space-separated integers from a hash field.
 func numbers(field any) (all [3]int64) {
 	rest, _ := field.(string)
 	for i := 0; i < len(all) && rest != ""; i++ {
@@ -61,7 +61,7 @@ func numbers(field any) (all [3]int64) {
 	return all
 }
 
-// usage returns the row that a query finds at a time, without its key. Used is 0 if there is none.
+// usage returns this bucket's row of a usage report as of the given time, without its key. Used is 0 if the query selects nothing.
 func (b storedQuota) usage(q bucket.UsageQuery, at time.Time) (row bucket.KeyUsage) {
 	now := at.UnixNano()
 	switch open := now < b.last.End; {

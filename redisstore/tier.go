@@ -10,11 +10,11 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// This file reads what lua/tier.lua writes.
+// This file decodes what lua/tier.lua stores for each key of a quota, such as its plan and billing day.
 
 // A storedTier has the plan, quota and billing day that a key had last in one period. The zero value stands for a missing field.
 type storedTier struct {
-	end   int64 // Unix nanoseconds
+	end   int64 // end of the period, in Unix nanoseconds
 	quota int64
 	day   int
 	plan  string
@@ -54,7 +54,7 @@ func cutText(values []any) (rest []any, text string, ok bool) {
 	return values, "", false
 }
 
-// cutCustomer removes the response to Take.Recall from the end of a reply.
+// cutCustomer splits the key's stored plan and billing day, which Take.Recall requests, off the end of a reply.
 func cutCustomer(values []any) ([]any, *bucket.Customer) {
 	values, named, _ := cutText(values)
 	values, text, ok := cutText(values)
@@ -65,7 +65,7 @@ func cutCustomer(values []any) ([]any, *bucket.Customer) {
 	return values, &bucket.Customer{Plan: t.plan, Named: named, AnchorDay: t.day}
 }
 
-// cutNotice removes the response to Take.Notices from the end of a reply.
+// cutNotice splits the record of usage thresholds already reported, which Take.Notices requests, off the end of a reply.
 func cutNotice(values []any) ([]any, bucket.Notice) {
 	values, text, _ := cutText(values)
 	value, err := strconv.ParseUint(strings.TrimPrefix(text, "+"), 10, 63)

@@ -22,7 +22,7 @@ func (a address) tlsSettings() *tls.Config {
 	if net.ParseIP(host) == nil {
 		c.ServerName = host // for SNI
 	}
-	c.InsecureSkipVerify = true // the built-in verification accepts only one name
+	c.InsecureSkipVerify = true // verify below instead, since the built-in verification accepts only one name
 	c.VerifyConnection = func(state tls.ConnectionState) error {
 		leaf := state.PeerCertificates[0] // never empty on the client side
 		options := x509.VerifyOptions{DNSName: host, Roots: c.RootCAs, Intermediates: x509.NewCertPool()}
