@@ -29,7 +29,7 @@ func (p *Pool) Inquire(ctx context.Context, of members.Member, limit string) (r 
 	ctx, cancel := context.WithTimeout(ctx, inquiryTimeout)
 	defer cancel()
 	defer func() {
-		// The connection ends with ctx, so its own error only says that it was closed.
+		// The connection is closed when ctx ends, so err would only say "closed". Report the timeout instead.
 		if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			err = errNoAnswer
 		}

@@ -58,8 +58,8 @@ func ruleOf(st *bucket.State) rule {
 // A bucketsWriter encodes the rule and the key of each bucket in a message.
 type bucketsWriter struct {
 	wire  *peerv1.Buckets
-	last  rule            // of the previous bucket; most buckets have the same rule as the one before
-	at    uint32          // position of last in the table of rules
+	last  rule            // the rule of the previous bucket, cached since most buckets repeat it
+	at    uint32          // index of that rule in the message's table of rules
 	known map[rule]uint32 // index of each rule in the table; nil until there is a second rule
 }
 
@@ -95,7 +95,7 @@ func (n *bucketsWriter) position(r rule) uint32 {
 func (n *bucketsWriter) appendRule(r rule) uint32 {
 	at := len(n.wire.Rules)
 	n.wire.Rules = slices.Grow(n.wire.Rules, 1)[:at+1]
-	if n.wire.Rules[at] == nil { // otherwise it is left from an earlier use of a pooled message
+	if n.wire.Rules[at] == nil { // a pooled message may still have a Rule here, which is reused
 		n.wire.Rules[at] = new(peerv1.Rule)
 	}
 	tokens, per := r.limit.Rate()

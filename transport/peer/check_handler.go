@@ -91,8 +91,8 @@ func (h *checkHandler) handle(ctx context.Context, checks *peerv1.Checks) error 
 	for i, at := range h.at {
 		if errors.Is(h.outs[i].Err, bucket.ErrFrozen) {
 			t := h.takes[i]
-			// Linked ties a take to the next one in its slice. If that one does not wait too, as with a retry that was already
-			// counted, clear the flag, or it would tie this take to an unrelated one.
+			// Linked makes a take atomic with the next one in its slice, and only takes that must wait are copied here. If the next
+			// one need not wait, as with a retry that was already counted, clear the flag, or it would link an unrelated take.
 			t.Linked = t.Linked && i+1 < len(h.outs) && errors.Is(h.outs[i+1].Err, bucket.ErrFrozen)
 			frozen = frozen.with(&h.requests[at], t)
 			continue
@@ -150,8 +150,8 @@ func (f frozenChecks) with(q *checkRequest, t bucket.Take) frozenChecks {
 	return f
 }
 
-// handleFrozen decides a group of checks once their partitions are unfrozen. After half of the timeout, it responds to those
-// whose keys are known to be exhausted, so that the sender learns that in time to deny them.
+// handleFrozen decides a group of checks once their partitions can decide again, as after a handover. After half of the timeout, it
+// responds to those whose keys are known to be exhausted, so that the sender learns that in time to deny them.
 func (h *checkHandler) handleFrozen(ctx context.Context, timeout time.Duration, g frozenGroup) {
 	g = h.await(ctx, timeout/2, g, func(o bucket.Outcome) bool { return !errors.Is(o.Err, bucket.ErrFrozen) || o.Exhausted })
 	if len(g.takes) > 0 {
@@ -159,8 +159,8 @@ func (h *checkHandler) handleFrozen(ctx context.Context, timeout time.Duration, 
 	}
 }
 
-// await waits up to d for the frozen partitions of a group, sends the outcomes that isFinal accepts, and returns the other
-// checks. Linked checks are all final once one of them is, since the rest must not be applied without it.
+// await waits up to d for the frozen partitions of a group, sends the outcomes that isFinal accepts, and returns the other checks.
+// Linked checks apply together or not at all, so if one outcome is sent, all of theirs are.
 func (h *checkHandler) await(ctx context.Context, d time.Duration, g frozenGroup, isFinal func(bucket.Outcome) bool) (rest frozenGroup) {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()

@@ -52,8 +52,8 @@ func chunksToWire(chunks []replication.Chunk) *peerv1.Chunks {
 	return w
 }
 
-// deficitToWire returns a bucket's deficit, or 0 for a concurrency limit or a window, whose usage the receiver counts from the
-// leases. A v0.1.0 node, which may join after such a limit was deleted, would read that usage as tokens.
+// deficitToWire returns a bucket's deficit (how far it is below full), or 0 for a concurrency limit or a window, whose usage the
+// receiver counts from the leases. A v0.1.0 node, which may join after such a limit was deleted, would read that usage as tokens.
 func deficitToWire(s *bucket.State) uint64 {
 	if s.Limit.HasLeases() {
 		return 0
@@ -61,7 +61,7 @@ func deficitToWire(s *bucket.State) uint64 {
 	return uint64(s.Deficit)
 }
 
-// forksToWire returns the forks of all chunks, or nil if no chunk has one, which is nearly always the case.
+// forksToWire encodes each chunk's Fork, an epoch that older nodes need for merging. It returns nil if none is set, as is usual.
 func forksToWire(chunks []replication.Chunk) *peerv1.Holdings {
 	if !slices.ContainsFunc(chunks, func(c replication.Chunk) bool { return c.Fork != ownership.Epoch{} }) {
 		return nil

@@ -13,10 +13,10 @@ import (
 const (
 	// The clocks of two nodes may drift apart by one part in clockDrift, which is 200 ppm.
 	clockDrift = 5000
-	// A delay that stays constant for steadyDelay becomes the new baseline: the sender's clock has jumped, or the route is
-	// longer.
+	// A message delay that stays constant for steadyDelay no longer counts as a delay: the sender's clock has jumped, or the route
+	// has become longer.
 	steadyDelay = time.Second
-	// steadyWithin is the tolerance for a constant delay. The delays from two successive stalls differ by more.
+	// steadyWithin is how much a delay may vary and still count as constant. The delays from two successive stalls differ by more.
 	steadyWithin = 10 * time.Millisecond
 )
 
@@ -41,7 +41,7 @@ func (m *delayMeter) delay(sent time.Duration, now time.Time) time.Duration {
 	case m.sent == 0 || delay <= 0 || (lasted && m.isSteady(delay, now)):
 		*m = delayMeter{sent: sent, received: now}
 		return 0
-	case delay < time.Millisecond: // jitter
+	case delay < time.Millisecond: // mere jitter, so the message counts as on time
 		m.since = time.Time{}
 	case m.since.IsZero() || lasted:
 		m.since, m.first = now, delay
@@ -49,7 +49,8 @@ func (m *delayMeter) delay(sent time.Duration, now time.Time) time.Duration {
 	return delay
 }
 
-// isSteady reports whether a delay equals the first one, apart from jitter and the drift of the clocks since then.
+// isSteady reports whether a delay equals the first in the current series of late messages, apart from jitter and the drift of the
+// clocks since then.
 func (m *delayMeter) isSteady(delay time.Duration, now time.Time) bool {
 	return (delay - m.first).Abs() <= steadyWithin+2*now.Sub(m.since)/clockDrift
 }

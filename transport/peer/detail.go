@@ -7,8 +7,8 @@ import (
 	peerv1 "github.com/tokenring/tokenring/proto/peer/v1"
 )
 
-// appendDetail appends the fields of a bucket that a plain rate lacks, such as leases and the ledger, if it has any. At is the
-// bucket's index in the message.
+// appendDetail appends the fields of a bucket that a plain rate lacks, such as leases and per-owner usage counters, if it has any.
+// At is the bucket's index in the message.
 func appendDetail(st *bucket.State, at int, all []*peerv1.Detail) []*peerv1.Detail {
 	if st.End == 0 && st.Leases == "" && st.Forked == "" && st.Written == 0 && st.Ledger == "" && st.History == "" &&
 		st.Lock == (bucket.Lock{}) {

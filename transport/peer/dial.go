@@ -28,8 +28,8 @@ var errOtherIncarnation = errors.New("another boot answers")
 // keepAlive detects nodes that have vanished without closing their connections.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: 5 * time.Second, Count: 2}
 
-// errNotInGossip is returned for a peer that is known from other nodes' messages, but not yet from gossip. Only gossip says
-// whether the peer uses TLS, and it would count a connection with the wrong guess as unauthorized.
+// errNotInGossip is returned for a peer that is known from other nodes' messages, but not yet from gossip. Only gossip says whether
+// the peer uses TLS, and the peer would count a connection with the wrong guess as unauthorized.
 var errNotInGossip = errors.New("gossip has not said yet whether the node has a certificate")
 
 // tlsFor returns the TLS settings for a connection to a node: t if both nodes have a certificate, and otherwise nil.
@@ -120,7 +120,7 @@ func exchangeHellos(c *framedConn, hello *peerv1.Hello) (*peerv1.Hello, error) {
 	return &response, nil
 }
 
-// verifyIncarnation returns an error unless a hello comes from the expected incarnation.
+// verifyIncarnation returns an error unless a hello comes from the expected incarnation (run) of the peer.
 func verifyIncarnation(boot uint64, response *peerv1.Hello) error {
 	if response.Boot != boot {
 		return fmt.Errorf("receive hello: %w: %x instead of %x", errOtherIncarnation, response.Boot, boot)

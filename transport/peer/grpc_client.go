@@ -19,7 +19,7 @@ import (
 // frame.MaxBytes.
 const http2Preface = "PRI "
 
-// tlsFirstByte begins every TLS connection. A length prefix that began with it would also be too large.
+// tlsFirstByte begins every TLS connection. It cannot begin a framed one either: the length prefix would be too large.
 const tlsFirstByte = "\x16"
 
 // overHTTP2 returns a copy of TLS settings that also offers HTTP/2 by ALPN.
@@ -72,7 +72,7 @@ func (p *Pool) openGRPC(ctx context.Context, addr string, s Speech, hello *peerv
 			case conn := <-only:
 				return conn, nil
 			default:
-				return nil, net.ErrClosed // gRPC must not reconnect, since the mux does that
+				return nil, net.ErrClosed // gRPC must not reconnect, since the caller (package mux) does that
 			}
 		}),
 		grpc.WithTransportCredentials(insecure.NewCredentials()), // if TLS is used, dial has set it up
@@ -85,7 +85,7 @@ func (p *Pool) openGRPC(ctx context.Context, addr string, s Speech, hello *peerv
 	if err != nil {
 		return nil, fmt.Errorf("open call: %w", err)
 	}
-	context.AfterFunc(ctx, func() { _ = channel.Close() }) // the mux then gets an error from the stream
+	context.AfterFunc(ctx, func() { _ = channel.Close() }) // the stream's reader then gets an error
 	stream, err := greetOverGRPC(ctx, channel, hello)
 	if err != nil {
 		return nil, err

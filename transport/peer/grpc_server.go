@@ -31,7 +31,7 @@ type grpcConn struct {
 	greeted    func()        // called once the hello of the call has arrived
 	ended      chan struct{} // closed when the connection is closed
 	readFailed atomic.Bool   // usually because the peer has closed the connection
-	calls      sync.Once     // done by the first call; any other is refused
+	calls      sync.Once     // lets only the first gRPC call on the connection through
 	closing    sync.Once
 }
 
@@ -84,7 +84,7 @@ func (h grpcListener) Accept() (net.Conn, error) {
 	}
 }
 
-func (grpcListener) Close() error   { return nil } // the server closes stop instead
+func (grpcListener) Close() error   { return nil } // Server.Close ends Accept by closing the stop channel
 func (grpcListener) Addr() net.Addr { return &net.TCPAddr{} }
 
 // newGRPCServer returns the gRPC server for the checks of other nodes. It never closes a connection because
@@ -121,7 +121,7 @@ func (s *Server) serveGRPC(conn net.Conn, timeout time.Duration, greeted func())
 	case <-hello:
 		<-c.ended
 	case <-c.ended:
-		if !c.readFailed.Load() { // otherwise the client may be a node that timed out and hung up
+		if !c.readFailed.Load() { // a failed read is not counted as malformed: a node may have timed out and hung up
 			s.config.Refused.Add(conn.RemoteAddr().String(), refusals.Malformed, errors.New("read hello: this is not HTTP/2"))
 		}
 	case <-late.C:

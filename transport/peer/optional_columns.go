@@ -13,7 +13,8 @@ import (
 	"github.com/tokenring/tokenring/ring"
 )
 
-// writeOptionalColumns adds the optional columns of checks: their ids, periods, ages, dry costs, longest waits, pauses and partitions.
+// writeOptionalColumns adds the fields that most checks lack, each as an array with one element per check: operation ids, periods,
+// ages, dry-run costs, longest waits, pauses and partitions.
 func writeOptionalColumns(w *peerv1.Checks, requests []checkRequest) {
 	n, mixed := len(requests), false
 	for i := range requests {
@@ -34,7 +35,7 @@ func writeOptionalColumns(w *peerv1.Checks, requests []checkRequest) {
 		}
 		w.Ids[i], mixed = t.ID.Seq, mixed || t.ID.Stream != w.Streams[0]
 	}
-	if mixed { // the ids belong to several streams, as after the receiver was unreachable for a while
+	if mixed { // operation ids normally share one ID.Stream, which is sent once. These do not, as after the receiver was unreachable
 		w.Streams = make([]uint64, n)
 		for i := range requests {
 			w.Streams[i] = requests[i].take.ID.Stream
@@ -42,7 +43,7 @@ func writeOptionalColumns(w *peerv1.Checks, requests []checkRequest) {
 	}
 }
 
-// setOptional writes row i of n into a column that is left out while all its rows are 0.
+// setOptional sets element i of a column of n values. The column stays empty, and so is not sent, while all values are 0.
 func setOptional(column *[]int64, n, i int, value int64) {
 	if value == 0 {
 		return
@@ -101,8 +102,8 @@ func readOptionalColumns(w *peerv1.Checks, into []checkRequest) error {
 }
 
 // misreads returns a predicate for the takes that a peer is too old to handle. A peer without operation ids would count a retry
-// twice. One without cancellations would allow them as peeks, which the sender would read as proof that the cancelled take had
-// counted.
+// twice. One that does not know cancellations would treat one as a peek and allow it. The sender would mistake that for proof that
+// the cancelled take had counted.
 func (p *Pool) misreads(to node.Peer) func(bucket.Take) bool {
 	version := p.speech(to.Boot).Version
 	return func(t bucket.Take) bool {
@@ -136,5 +137,5 @@ func anyRepeat(takes []bucket.Take) bool {
 	return false
 }
 
-// Deduplicates makes the pool a [node.Deduplicator].
+// Deduplicates marks the pool as a [node.Deduplicator]: a retried operation with an id is applied only once.
 func (*Pool) Deduplicates() {}

@@ -58,9 +58,9 @@ type link struct {
 	*mux.Mux[*bucket.Take, checkResponse]
 	to          node.Peer
 	opened      chan struct{}    // closed when the connection for checks has first opened
-	usesGRPC    bool             // otherwise checks are sent in frames
+	usesGRPC    bool             // checks are sent over gRPC, rather than in length-prefixed frames
 	users       sync.WaitGroup   // running calls of Take; a new one begins only while the pool has the link
-	replication *replicationLoop // nil without a Teller, or after it has moved to a newer link
+	replication *replicationLoop // nil without PoolConfig.Teller, or once a newer link has taken the loop over
 }
 
 func (l *link) close() {
@@ -118,7 +118,7 @@ func (p *Pool) replace(old, next *link) {
 	})
 }
 
-// member returns the gossiped state of an incarnation, which may be this node's own.
+// member returns what gossip says about the node with this boot ID, which may be this node.
 func (p *Pool) member(boot uint64) members.Member {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
@@ -284,8 +284,8 @@ func (p *Pool) newLink(to node.Peer) *link {
 // A pendingBatch collects the requests for a link's next message. Only the mux's writing goroutine uses it.
 type pendingBatch struct{ requests []checkRequest }
 
-// add is the mux's Tag function. It copies the take, which is safe to read only now: by the time of Send, its caller may have
-// timed out and reused it. It returns nil, so that the pointer never reaches checkStream.Send.
+// add is called by the connection's multiplexer (as its Tag function) for each take of a batch. It copies the take, since by the
+// time of Send its caller may have timed out and reused it. It returns nil, so that the pointer never reaches checkStream.Send.
 func (b *pendingBatch) add(t *bucket.Take, number uint64, left time.Duration) *bucket.Take {
 	b.requests = append(b.requests, checkRequest{take: *t, seq: number, timeout: left})
 	return nil
@@ -305,7 +305,7 @@ func (s *checkStream) Send(_ []*bucket.Take) error {
 	checks := checksToWire(s.batch.requests)
 	clear(s.batch.requests)
 	s.batch.requests = s.batch.requests[:0]
-	defer checks.ReturnToVTPool() // Send has encoded it
+	defer checks.ReturnToVTPool() // safe, since the message is encoded before this function returns
 	checks.SentUs = 1 + time.Since(s.opened).Microseconds()
 	return s.checkConn.Send(checks)
 }

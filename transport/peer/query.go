@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	maxQuery     = 1 << 20  // bytes; the longest cursor takes a fifth of that
+	maxQuery     = 1 << 20  // bytes of a request; the longest pagination cursor takes a fifth of that
 	maxQueryData = 16 << 20 // bytes of a response
 	queryTimeout = 10 * time.Second
 )
 
 var errNoQueries = errors.New("its version is too old")
 
-// Query sends a request of package survey to another node, and returns its response. It ends with ctx.
+// Query sends an encoded request (see package survey) to another node, and returns its response. It gives up when ctx ends.
 func (p *Pool) Query(ctx context.Context, of members.Member, request []byte) ([]byte, error) {
 	if of.Protocol < protocol.Queries {
 		return nil, errNoQueries

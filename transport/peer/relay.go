@@ -66,7 +66,7 @@ func (p *Pool) secureTo(conn net.Conn, boot uint64) (net.Conn, error) {
 	return secureClient(conn, t)
 }
 
-// serveRelay serves a connection that has passed greetRelay.
+// serveRelay serves a connection for relaying traffic between nodes, after its handshake (see greetRelay).
 func (s *Server) serveRelay(boot uint64, conn net.Conn, from remote) {
 	err := s.mesh.Serve(boot, conn)
 	if errors.Is(err, relay.ErrProtocol) || errors.Is(err, frame.ErrMalformed) || errors.Is(err, frame.ErrTooLong) {

@@ -102,7 +102,8 @@ func (p *Pool) replicateOnce(ctx context.Context, to node.Peer, afterFailure boo
 	if err != nil {
 		return false
 	}
-	if afterFailure && !p.Connected(to.Boot) { // skip the mux's backoff, since partitions may move to the peer at once
+	// The peer is back, so reopen the connection for checks without its backoff: partitions may move to the peer at once.
+	if afterFailure && !p.Connected(to.Boot) {
 		reopening.Go(func() { p.reopenChecks(ctx, to.Boot) })
 	}
 	acks := &ackWatch{overdue: func() { p.reportLate(to.Boot, ackOverdue) }}

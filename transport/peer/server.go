@@ -52,8 +52,8 @@ type ServerConfig struct {
 	// are refused.
 	Report func(limit string) report.Report
 	Usage  UsageReader // nil refuses requests for usage
-	// Turn acquires the lock for editing the scope, and returns this node's encoded edits of it. With nil, requests are
-	// refused.
+	// Turn acquires the lock for editing the limit or override that scope names, and returns this node's encoded edits of it. If
+	// Turn is nil, such requests are refused.
 	Turn func(ctx context.Context, scope limits.ID) (edits []byte, end func(), err error)
 	// Query responds to a request that another node has passed to Pool.Query. With nil, requests are refused.
 	Query func(request []byte) ([]byte, error)

@@ -99,8 +99,8 @@ func (w *ackWatch) stop() {
 	w.stopped = true
 }
 
-// A probe consists of checks with a timeout of zero, which every release rejects with an error text, without reading a bucket.
-// A large probe and its response both exceed a jumbo frame.
+// A probe, which measures a route to a peer, consists of checks with a timeout of zero, which every release rejects with an error
+// text, without reading a bucket. A large probe and its response both exceed a jumbo frame.
 const (
 	largeProbe    = 300 // checks
 	probeKeyBytes = 32

@@ -16,11 +16,11 @@ import (
 const (
 	turnHeartbeat = time.Second
 	turnTimeout   = 3 * turnHeartbeat
-	maxTurn       = 1 << 20 // bytes; a limit has at most 100 plans
+	maxTurn       = 1 << 20 // bytes of a message with the edits of one limit, which has at most 100 plans
 )
 
-// Turn acquires the lock for editing the scope from another node, or fails when ctx ends. It returns that node's edits of the
-// scope, and a function that releases the lock.
+// Turn acquires another node's lock for editing the limit or override that scope names, or fails when ctx ends. It returns that
+// node's edits of it, and a function that releases the lock.
 func (p *Pool) Turn(ctx context.Context, of members.Member, scope limits.ID) (edits []byte, end func(), err error) {
 	lasting, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer context.AfterFunc(ctx, cancel)()

@@ -145,7 +145,8 @@ func usageFromWire(w *peerv1.UsageResponse, req *usage.Request) (usage.Response,
 		return usage.Response{}, errUsageColumns
 	}
 	if w.Cut && n == 0 {
-		return usage.Response{}, errors.New("read usage: the response is cut before its first row") // the export would never end
+		// A truncated response without rows makes no progress, so the caller would request the same page forever.
+		return usage.Response{}, errors.New("read usage: the response is cut before its first row")
 	}
 	rows, keys := make([]bucket.KeyUsage, n), string(w.Keys)
 	for i, size := range w.Sizes {

@@ -61,7 +61,7 @@ const (
 	maxAddr    = 300     // bytes of an address; a DNS name has at most 253
 	maxCounter = 1 << 62 // highest counter of an ownership epoch
 	maxHello   = 1 << 10 // bytes of the first message, which comes before the sender is known
-	maxChecks  = 512     // checks in a message, and so in a batch of the mux
+	maxChecks  = 512     // checks in a message, which is also the largest batch that a node sends
 	maxBuckets = 4096    // buckets in a message; package replication sends an eighth of that
 
 	// maxParts is how many partitions a message may name. Nearly all messages name each partition once at
@@ -185,7 +185,8 @@ func (o outcomes) add(seq uint64, out *bucket.Outcome) {
 	if out.Err != nil {
 		undecided := &peerv1.Undecided{Seq: seq, Error: out.Err.Error(), BelowMinNodes: errors.Is(out.Err, node.ErrBelowMinNodes)}
 		undecided.Exhausted = out.Exhausted
-		// Older nodes do not know Full. BelowMinNodes keeps them from failing open, and from opening their circuit breaker.
+		// The store is out of memory. Older nodes ignore the flag Full, so set BelowMinNodes too: it keeps them from failing open,
+		// and from opening their circuit breaker.
 		if errors.Is(out.Err, bucket.ErrFull) {
 			undecided.Full, undecided.BelowMinNodes = true, true
 		}
