@@ -8,8 +8,8 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
-// This file keeps the ledger of a cell in step with its level. The ledger has a usage counter for each writer (a
-// sequence of owners), so that two versions of a bucket can be merged: see docs/internals/merging.md.
+// This file keeps a bucket's ledger consistent with its token count (its level). The ledger has a usage counter for each
+// writer (a sequence of owners), so that two versions of a bucket can be merged: see docs/internals/merging.md.
 
 // maxTombstoneLife is the longest time for which a rate remembers a refund or reset, even if it never refills.
 const maxTombstoneLife = 31 * 24 * time.Hour
@@ -24,7 +24,7 @@ func (b *Cell) ledgerHead() (shares, reset, keep int64) {
 	return b.ext.ledger.Head()
 }
 
-// clearLedger begins a new ledger, as for a new period.
+// clearLedger discards the bucket's usage counters for merges, as when a new quota period begins.
 func (b *Cell) clearLedger() {
 	if b.ext != nil {
 		b.ext.ledger, b.ext.written = "", 0
@@ -32,17 +32,17 @@ func (b *Cell) clearLedger() {
 	}
 }
 
-// ledger decodes the ledger of a bucket that has just been refilled, and adds the usage that only the level records. It
-// leaves out the leases.
+// ledger returns the per-owner usage counters of a bucket that has just been refilled, without its leases. Ordinary
+// takes update only the token count, so it adds their usage to the stored counters.
 func (b *Cell) ledger(now calendar.Moment) (g ledger.Ledger) {
 	if b.hasLedger() {
-		g, _ = b.ext.ledger.Decode() // setLedger has written it
+		g, _ = b.ext.ledger.Decode() // cannot fail: setLedger has encoded it
 	}
 	return b.kind().completeLedger(*b, g, now)
 }
 
-// setLedger stores a ledger without its leases. It stores nothing if the ledger has only takes of the current writer,
-// which the level already records.
+// setLedger stores the bucket's per-owner usage counters, without the leases in g. It stores nothing if g has only takes
+// by the current owner, since the token count already records those.
 func (b *Cell) setLedger(g ledger.Ledger) {
 	r := b.Rule.Value()
 	g.Held, g.Released = nil, nil
@@ -50,7 +50,7 @@ func (b *Cell) setLedger(g ledger.Ledger) {
 	g.Bound()
 	if !g.OnlyTakesOf(r.Writer) {
 		if r.n > 0 {
-			g.Include(r.Writer) // see sharesRefill
+			g.Include(r.Writer) // list the current owner even without usage, so that sharesRefill counts it
 		}
 		b.ensureExt().ledger = g.Encode()
 	} else if b.ext != nil {
@@ -58,9 +58,9 @@ func (b *Cell) setLedger(g ledger.Ledger) {
 	}
 }
 
-// sharesRefill reports whether the bucket is a rate whose ledger has counters of several writers. Refill lowers the
-// oldest counter while takes raise the current one, and the level shows only the sum. So such a ledger is rewritten
-// with each change.
+// sharesRefill reports whether the bucket is a rate limit with usage counters of several owners. Refill lowers the
+// oldest counter while takes raise the current one, and the token count shows only the sum. So the counters must be
+// stored again after each change.
 func (b *Cell) sharesRefill() bool {
 	if b.Rule.Value().n == 0 {
 		return false
@@ -69,8 +69,8 @@ func (b *Cell) sharesRefill() bool {
 	return shares > 1
 }
 
-// switchWriter makes w the writer of a bucket that has just been refilled. The usage so far stays with the previous
-// writer.
+// switchWriter makes the bucket count further usage under the owner id w. The usage so far stays under the previous id.
+// The bucket must have just been refilled.
 func (b *Cell) switchWriter(w ledger.Writer, now calendar.Moment) {
 	if b.Rule.Value().Writer != w {
 		g := b.ledger(now)
@@ -79,8 +79,8 @@ func (b *Cell) switchWriter(w ledger.Writer, now calendar.Moment) {
 	}
 }
 
-// record calls apply to change a bucket that has just been refilled, and enters the change into the ledger if
-// necessary.
+// record calls apply to change a bucket that has just been refilled. It also updates the ledger (the per-owner usage
+// counters for merges) if the token count cannot describe the change, as for a refund or a reset.
 func (b *Cell) record(op Op, now calendar.Moment, apply func()) {
 	r, before := b.Rule.Value(), b.Deficit()
 	if r.Writer == 0 || !op.Restores() && !b.sharesRefill() {
@@ -123,14 +123,14 @@ func (b *Cell) HasTombstone(now calendar.Moment) bool {
 	return now.Clock.Steady() < keep
 }
 
-// SetWriter makes w the bucket's writer. Any usage that the ledger does not list yet then counts as w's.
+// SetWriter sets the owner id under which the bucket counts usage. Usage that is in no stored counter yet then counts as w's.
 func (b *Cell) SetWriter(w ledger.Writer) {
 	r := b.Rule.Value()
 	r.Writer = w
 	b.Rule = unique.Make(r)
 }
 
-// exportLedger returns the ledger of the bucket with its leases.
+// exportLedger encodes the bucket's per-owner usage counters together with its leases, for another node to merge.
 func (b *Cell) exportLedger() ledger.Text {
 	held := b.held()
 	if b.ext == nil || b.Rule.Value().Writer == 0 {
@@ -139,12 +139,12 @@ func (b *Cell) exportLedger() ledger.Text {
 	if len(held) == 0 && b.released() == nil {
 		return b.ext.ledger
 	}
-	g, _ := b.ext.ledger.Decode() // setLedger has written it
+	g, _ := b.ext.ledger.Decode() // cannot fail: setLedger has encoded it
 	g.Held, g.Released = held, b.released()
 	return g.Encode()
 }
 
-// convertLedger expresses a ledger in the units of another limit.
+// convertLedger converts the usage counters in g to another limit, which may divide a token into a different number of units.
 func convertLedger(g *ledger.Ledger, from, to Limit) {
 	if !from.sameUnits(to) {
 		*g = ledger.Ledger{}

@@ -14,10 +14,9 @@ import (
 // double the memory and the replication of every take. Instead, an ended period stays in the level until an operation
 // closes it, and until then the bucket is exported and read as if it had been closed.
 //
-// A billing day can differ in each take. A period with usage keeps the day that it began with. The next period ends on the new
-// day, but not before a month has passed since the previous one ended, or each change would bring an early refill. Its quota
-// grows in proportion. The stored level stays relative to the monthly quota, and the prorated tokens are added for each
-// decision.
+// The billing day, on which a monthly period begins, can differ in each take. A period with usage keeps the day that it began
+// with. The next period ends on the new day, but lasts at least a month, or each change would bring an early refill. A longer
+// period gets proportionally more tokens. These prorated tokens are not stored, but added for each decision.
 
 // Billing has the options of a quota whose usage is invoiced. It is not part of [Limit.Kind], so older releases read
 // such a bucket as a plain quota.
@@ -65,8 +64,8 @@ func (l Limit) Preserves(billed Limit) bool {
 	return l.params == billed.params || l.IsQuota() && l.sameParams(billed) && l.Billing().Keep >= billed.Billing().Keep
 }
 
-// writerIn returns the id under which w records usage in the period s. In a monthly quota with Billing, a writer has a
-// separate id for each period: see billing_join.go.
+// writerIn returns the id under which the owner w counts usage in the period s. A monthly quota with Billing uses a
+// separate id for each period, so that a merge can tell which period a counter belongs to: see billing_join.go.
 func (l Limit) writerIn(s calendar.Span, w ledger.Writer) ledger.Writer {
 	if l.billed() && l.Monthly() {
 		return w.Since(s.Begin)
@@ -74,8 +73,8 @@ func (l Limit) writerIn(s calendar.Span, w ledger.Writer) ledger.Writer {
 	return w
 }
 
-// writerAlias returns the id under which w records usage in a bucket that has just been refilled: see writerIn. A
-// bucket's only writer keeps the id with which it began the period, since a second id would need a ledger.
+// writerAlias returns the id under which the owner w counts usage in a bucket that has just been refilled: see writerIn. If all
+// usage in the period is w's, the bucket keeps its id, since a second id would force it to store a list of counters.
 func (b *Cell) writerAlias(w ledger.Writer) ledger.Writer {
 	switch r := b.Rule.Value(); {
 	case !r.IsQuota():
@@ -87,8 +86,8 @@ func (b *Cell) writerAlias(w ledger.Writer) ledger.Writer {
 	}
 }
 
-// onDayOf returns l with the billing day of other, under which the bucket's current period has begun. Both have the
-// same kind of period.
+// onDayOf returns l with the billing day of other, so that a period begun under other keeps its dates. Both limits must
+// have the same kind of period.
 func (l Limit) onDayOf(other Limit) Limit {
 	b := l.Billing()
 	if day := other.Billing().AnchorDay; day != 0 || b.AnchorDay != 0 {
@@ -130,7 +129,7 @@ func historyOf(s calendar.Span, g ledger.Ledger) History {
 	return History(ledger.AppendNumbers(nil, s.Begin, s.End, max(g.Sum(), 0))) + History(g.Encode())
 }
 
-// span returns the period of a quota's level.
+// span returns the quota period that the bucket's token count belongs to. The period may have ended.
 func (b *Cell) span() calendar.Span {
 	p := b.Rule.Value().period()
 	if p.Day() == 0 {
@@ -154,7 +153,8 @@ func (l Limit) prorated(s calendar.Span, grant int64) int64 {
 // QuotaIn returns the tokens that a quota has in a period. Grant is the part of its burst that a grant has added.
 func (l Limit) QuotaIn(s calendar.Span, grant int64) int64 { return l.burst + l.prorated(s, grant) }
 
-// inPeriod returns the limit and the level of a quota, both raised by any prorated tokens, and the level's period.
+// inPeriod returns a quota's limit, token count and period. If a change of the billing day has lengthened the period,
+// the limit and the count include its extra (prorated) tokens.
 func (b *Cell) inPeriod(req *Request) (l Limit, v Level, s calendar.Span) {
 	l = b.Rule.Value().Limit
 	v = b.Level
@@ -164,7 +164,7 @@ func (b *Cell) inPeriod(req *Request) (l Limit, v Level, s calendar.Span) {
 	return l, v, s
 }
 
-// levelUsage returns the period of a quota's level with its usage. The period may have ended.
+// levelUsage returns the period that the bucket's token count belongs to, with its usage. The period may have ended.
 func (b *Cell) levelUsage() PeriodUsage {
 	return PeriodUsage{calendar.Span{Begin: b.span().Begin, End: b.Level.at}, b.Deficit()}
 }
@@ -228,7 +228,7 @@ func (b *Cell) applyToEndedPeriod(req *Request, now calendar.Moment) bool {
 	if made >= p.End {
 		p.Span, text = l.period().At(begin-1), ""
 	}
-	g, _ := text.Decode() // historyOf has written it
+	g, _ := text.Decode() // cannot fail: historyOf has encoded it
 	// An operation from before the previous period is dropped, since no report shows its period.
 	counts := p.Has(made) && made >= g.ResetAt
 	refundsOtherPeriod := req.Period != 0 && req.missesSpan(p.Span)
@@ -259,8 +259,8 @@ func (b *Cell) previous(t int64, keep time.Duration) (_ PeriodUsage, ok bool) {
 // Usage returns the current or the previous period with its usage, if it has any. The previous period is available for
 // the time keep after its end.
 //
-// A period that a wrong clock has begun is neither of the two. Its usage moves to the current period with the next
-// take, but not with a report or the sweep, since it may be the present clock that is wrong.
+// A period that lies in the future, because a wrong clock began it, is neither current nor previous. The next take moves
+// its usage to the current period. Reports and the sweep do not, since it may be the present clock that is wrong.
 func (b *Cell) Usage(previous bool, keep time.Duration, now calendar.Moment) (_ PeriodUsage, ok bool) {
 	l := b.Rule.Value().Limit
 	if !l.IsQuota() {
@@ -271,8 +271,8 @@ func (b *Cell) Usage(previous bool, keep time.Duration, now calendar.Moment) (_ 
 		p, ok := b.previous(t, keep)
 		return p, ok && !p.endedByWrongClock(t)
 	}
-	// An edit of the time zone can also leave a key in a period that is this far ahead. That period is valid, and is
-	// recognized by directly following the previous one.
+	// A period that starts in the future usually comes from a wrong clock, and is not reported. It is valid, though, if
+	// it directly follows the previous period, as after an edit of the time zone.
 	isMisdated := b.beganByWrongClock(t) && l.period().Following(b.closedPeriod().Span, t).End < b.Level.at
 	if b.Level.at > t && b.Deficit() > 0 && !isMisdated {
 		return b.levelUsage(), true
@@ -296,9 +296,9 @@ func (b *Cell) UsedPeriods(yield func(calendar.Span) bool) {
 	}
 }
 
-// acceptsOlderVersion reports whether the bucket adopts an older version of its quota, as a new bucket would. It does
-// so if it exists only to keep its previous period. This matches Redis, whose buckets outlive a full cluster restart,
-// after which version numbers start again.
+// acceptsOlderVersion reports whether the bucket switches to the request's quota although that has a lower version. A
+// bucket that only stores its previous period does so, as a new bucket would. This matches the Redis store, whose
+// buckets outlive a full cluster restart, after which version numbers start again.
 func (b *Cell) acceptsOlderVersion(req *Request, now calendar.Moment) bool {
 	if req.Version >= b.Rule.Value().Version {
 		return false
@@ -308,7 +308,7 @@ func (b *Cell) acceptsOlderVersion(req *Request, now calendar.Moment) bool {
 		return false
 	}
 	unused := b.Deficit() <= 0
-	return unused || b.Level.at <= now.Clock.In(l.period()) // or the period with the usage has ended
+	return unused || b.Level.at <= now.Clock.In(l.period()) // no usage, or only in a period that has ended
 }
 
 // endInZoneOf returns when the bucket's used period ends under a limit with another time zone. The key stays in the
@@ -331,7 +331,7 @@ func (b *Cell) endInZoneOf(l Limit, now calendar.Moment) (end int64, ok bool) {
 	return s.End, s.End <= current.End
 }
 
-// moveToZoneOf applies an edit of the time zone to a version of the bucket that has missed it.
+// moveToZoneOf moves the bucket's period to the time zone of l, if this copy of the bucket has missed an edit of the zone.
 func (b *Cell) moveToZoneOf(l Limit, now calendar.Moment) {
 	if end, ok := b.endInZoneOf(l, now); ok {
 		r := b.Rule.Value()
@@ -364,8 +364,8 @@ func (*quotaKind) inherit(b Cell, c conversion, req Request, now calendar.Moment
 		}
 	case c.limit.sameParams(from):
 		c.limit = c.limit.onDayOf(from)
-		// A used calendar month must keep its start, by which reports identify it. With a billing day, it would be
-		// joined to the period in the history. No report shows that period any more, so it is dropped.
+		// When a quota gets a billing day, its current month could be extended back to the end of the stored previous period. But
+		// reports identify a used month by its start. So drop that previous period, which no report shows any more.
 		getsBillingDay := from.period().Day() == 0 && c.limit.period().Day() != 0
 		if getsBillingDay && c.limit.period().Joined(b.closedPeriod().Span, b.span()) != b.span() {
 			c.history = ""
@@ -374,8 +374,8 @@ func (*quotaKind) inherit(b Cell, c conversion, req Request, now calendar.Moment
 	return c
 }
 
-// retains keeps a billed bucket while reports can read its previous period, or while that period serves as a tombstone or
-// determines when the next one ends.
+// retains reports whether a full bucket must be kept for its previous period: reports can still read that period, a
+// merge could undo its refund or reset, or it determines when the next period ends.
 func (*quotaKind) retains(b Cell, now calendar.Moment) (needed bool, reported int64) {
 	l := b.Rule.Value().Limit
 	if !l.billed() {
@@ -386,14 +386,14 @@ func (*quotaKind) retains(b Cell, now calendar.Moment) (needed bool, reported in
 		return true, previous.Used
 	}
 	last := b.lastPeriod(t)
-	// A period that was refunded or reset is kept as a tombstone.
+	// Keep a period whose usage was refunded or reset, or a merge with an older copy would bring the usage back.
 	kept := t-last.End < int64(min(billing.Keep, l.period().Length())) && last.Used <= 0
 	datesNextPeriod := billing.AnchorDay != 0 && t-last.End < calendar.LongestMonth
 	return kept || datesNextPeriod, 0
 }
 
-// postponesEdit is true if the period has ended but is not closed yet. A peek must not close it, since an edit carries
-// no usage out of a closed period.
+// postponesEdit is true if a billed period has ended but has not been moved to the history yet. A peek must not move it:
+// an edit of the limit that the bucket has yet to see could then no longer carry that usage over.
 func (k *quotaKind) postponesEdit(b *Cell, _ bool, now calendar.Moment) bool {
 	l := b.Rule.Value().Limit
 	return l.billed() && k.ended(l, b.Level, now)
@@ -429,7 +429,7 @@ func (b *Cell) PreferBilled(other *Cell, current func(*Cell) Limit, now calendar
 		return
 	}
 	if n.KeepsUsage() && o.IsQuota() && !n.samePeriodLength(o.Limit) {
-		older.setHistory("") // it may end later, and would replace the previous period
+		older.setHistory("") // a period of the old length may end later than the billed one, and would win the merge
 	}
 }
 
@@ -448,7 +448,7 @@ func (l Limit) hasPeriodOf(h History) bool {
 	length, usual := past.End-past.Begin, int64(l.period().OnDay(0).Length())
 	slack := usual / 6 // for February and daylight saving time
 	longest := usual + slack
-	if l.Monthly() { // a new billing day joins two months
+	if l.Monthly() { // after a change of the billing day, one period can last up to two months
 		longest += usual
 	}
 	return usual-slack <= length && length <= longest

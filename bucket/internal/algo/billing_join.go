@@ -11,8 +11,8 @@ import (
 // This file merges versions of a quota's bucket that have different billing days, as after a network partition.
 //
 // The period that ends first wins, so a merge can move usage into another period, and a later merge can move it again.
-// Each counter of a ledger must then go where all its older versions go. So a counter belongs to the period in which
-// its writer began, and a writer takes a new id in each month: see writerAlias.
+// All copies of one usage counter must land in the same period, or the usage would count twice. So a counter belongs to
+// the period in which its owner id (writer) began, and an owner takes a new id each month: see writerAlias.
 
 func (*quotaKind) joinHistory(a, b History, _ calendar.Moment) History { return joinPeriods(a, b) }
 
@@ -34,15 +34,15 @@ func joinPeriods(a, b History) History {
 	if !samePeriod {
 		return b
 	}
-	g, _ := laterLedger.Decode() // historyOf has written both
+	g, _ := laterLedger.Decode() // cannot fail: historyOf has encoded both ledgers
 	other, _ := earlierLedger.Decode()
 	g.Join(other)
 	return historyOf(earlier.Span, g)
 }
 
-// agreeOnPeriod prepares the merge of two refilled versions of a bucket whose time zones or billing days differ. Both get the
-// used period that ends first. A later end would not be stable: a stale version would still close the earlier period, and bring
-// that into a later merge.
+// agreeOnPeriod prepares the merge of two refilled versions of a bucket whose time zones or billing days differ. Of
+// their periods with usage, both get the one that ends first. Choosing the later end would not last: a stale copy
+// elsewhere would still close its period at the earlier end, and bring that into a later merge.
 func (b *Cell) agreeOnPeriod(other *Cell, now calendar.Moment) {
 	if b.hasNewerLimit(other) {
 		other.moveToZoneOf(b.Rule.Value().Limit, now)
@@ -83,8 +83,9 @@ func (b *Cell) splitAt(ended calendar.Span, now calendar.Moment) {
 		later = earlier.Extract(ended.End, math.MaxInt64)
 		b.closePeriod(joinPeriods(b.history(), historyOf(ended, earlier)))
 	case ended.Overlaps(past.Span):
-		earlier, _ = text.Decode()                   // historyOf has written it
-		later = earlier.Extract(ended.End, past.End) // writers that began after past.End have only added late charges, which stay in the history
+		earlier, _ = text.Decode() // cannot fail: historyOf has encoded it
+		// Usage counters that began after past.End have only late charges for the closed period, so they stay in the history.
+		later = earlier.Extract(ended.End, past.End)
 		later.Join(b.ledger(now))
 		b.closePeriod(historyOf(ended, earlier))
 	default:

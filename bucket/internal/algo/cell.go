@@ -15,7 +15,7 @@ type Rule struct {
 	Limit
 	Version uint64
 	Name    string        // name of the limit
-	Writer  ledger.Writer // the sequence of owners that changed the bucket last: see ledger.Writer
+	Writer  ledger.Writer // id of the owner that changed the bucket last, under which merges count its usage
 	Tiers   Tiers
 }
 
@@ -31,9 +31,8 @@ type Cell struct {
 // none.
 type extension struct {
 	key string // a key that is too long for the store's entry: see LongKey
-	// ledger has the usage counters for merges, without leases. It is rewritten only when necessary: any usage in the
-	// level that it does not list belongs to Rule.Writer. So an ordinary take changes the ledger neither here nor on a
-	// replica.
+	// ledger has a usage counter for each owner, for merges, and no leases. Usage that Cell.Level shows and these
+	// counters lack belongs to Rule.Writer. So an ordinary take need not rewrite the ledger, here or on a replica.
 	ledger  ledger.Text
 	written int64 // Unix nanoseconds of the last take of a quota, or the writer's latest lease timestamp
 	rare    *rareFields
@@ -52,7 +51,7 @@ type leaseLists struct {
 	released ledger.Leases // tombstones of released leases; they expire by Unix time
 }
 
-// NewCell returns a cell without a level: call Fill or Import next.
+// NewCell returns a bucket whose token count is not set yet: call Fill or Import next.
 func NewCell(r unique.Handle[Rule], longKey string) Cell {
 	if longKey == "" {
 		return Cell{Rule: r}
@@ -77,8 +76,8 @@ func (b *Cell) kind() *kindInfo { return b.Rule.Value().kind() }
 // Deficit returns how many units the bucket was below full at its last refill.
 func (b *Cell) Deficit() int64 { return b.Rule.Value().capacity() - b.Level.units }
 
-// HasPlenty reports whether a rate or a quota has at least half of its tokens left. The last take would then be allowed
-// again.
+// HasPlenty reports whether a rate or a quota has at least half of its tokens left. If so, the last take cannot have
+// exhausted the bucket: the same cost would fit again.
 func (b *Cell) HasPlenty() bool { return !b.kind().hasLeases && b.Level.units >= b.Deficit() }
 
 func (b *Cell) written() int64 {

@@ -45,7 +45,7 @@ func (*concurrentKind) format(l Limit) string                                  {
 func (*concurrentKind) fillTime(l Limit, _ *calendar.Clock) time.Duration      { return l.hold() }
 func (*concurrentKind) tombstoneLife(l Limit, _ calendar.Moment) time.Duration { return l.hold() }
 
-// refill changes nothing, since the level follows from the leases.
+// refill changes nothing: slots become free when their leases end, not at a rate.
 func (*concurrentKind) refill(_ Limit, v Level, _ calendar.Moment) (_ Level, ended bool) {
 	return v, false
 }
@@ -109,7 +109,8 @@ func (b *Cell) HasLease(id ledger.LeaseID, now calendar.Moment) (active, release
 	return at >= 0 && b.held()[at].Until > now.Mono, b.wasReleased(id)
 }
 
-// admitUnknownRelease reports whether the release of an unknown lease gets a tombstone, and counts it against req.Strays if so.
+// admitUnknownRelease reports whether to record the release of a lease that the bucket does not have, in case the lease
+// arrives later. Clients can make such releases up, so req.Strays limits their number.
 func (b *Cell) admitUnknownRelease(req *Request, now calendar.Moment) bool {
 	if req.Writer == 0 || b.wasReleased(req.Lease) {
 		return false

@@ -10,8 +10,8 @@ func (b *Cell) Apply(req *Request, now calendar.Moment) (o Response, c Change) {
 	l := before.Value().Limit
 	req.decidesByTime = req.Replace && l.canDecideByTime(req.Limit)
 
-	// Bring the bucket up to date, under its own limit or that of the request. A peek avoids that where it would have a
-	// lasting effect (invariant I10).
+	// Bring the bucket up to date, under its own limit or that of the request. A peek must not change usage, so it works
+	// on a copy if the update would have a lasting effect (invariant I10 in docs/internals/architecture.md).
 	var newPeriod bool
 	if b.keepsLimit(req, l, now) {
 		if !req.Op.Fits(l) { // the bucket has a newer limit, of another kind
@@ -62,8 +62,8 @@ func (b *Cell) keepsLimit(req *Request, l Limit, now calendar.Moment) bool {
 	return !switches || b.defersPlan(req, now)
 }
 
-// peekNeedsClone reports whether a peek must not refresh the bucket, since that would change the effect of an edit
-// that the bucket has not seen yet.
+// peekNeedsClone reports whether a peek must work on a copy of the bucket. The limit may have been edited without the
+// bucket knowing yet, and a refill under the old limit would then change how much usage the edit carries over.
 func (b *Cell) peekNeedsClone(req *Request, now calendar.Moment) bool {
 	if req.decidesByTime {
 		return false
@@ -77,7 +77,7 @@ func (b *Cell) previewOwnLimit(req *Request, now calendar.Moment, o *Response) {
 	own := Request{
 		Op: OpPeek, Limit: b.Rule.Value().Limit, Version: b.Rule.Value().Version, DryCost: req.DryCost, MaxWait: req.MaxWait,
 		Start:   req.Start,
-		Planned: true, // so that preview cannot decline
+		Planned: true, // without this, a rate's preview gives no decision, since Since is not set
 	}
 	own.Tier.Grant = req.Tier.Grant
 	b.preview(&own, now, o)
@@ -99,7 +99,7 @@ func (l Limit) canDecideByTime(other Limit) bool {
 	return ok && k.canDecideByTime(l, other)
 }
 
-// refill brings the level and the ledger of a bucket up to date. Unlike kind.refresh, it does not expire leases.
+// refill updates the token count, and begins a new quota period if one is due. Unlike kind.refresh, it does not expire leases.
 func (b *Cell) refill(now calendar.Moment) {
 	l := b.Rule.Value().Limit
 	if l.billed() {

@@ -12,14 +12,14 @@ import (
 
 // A Fork is a bucket as it was when its history forked. The zero value is a full bucket.
 type Fork struct {
-	cell Cell // without an extension
+	cell Cell // only Level and Rule are set
 	held ledger.Leases
 }
 
 // Fork returns the current usage of the bucket.
 func (b *Cell) Fork() Fork { return Fork{Cell{Level: b.Level, Rule: b.Rule}, slices.Clone(b.held())} }
 
-// NewFork returns the fork with an exported state.
+// NewFork builds the common ancestor of a merge from a bucket's exported state.
 func NewFork(r Rule, st *State, now calendar.Moment) Fork {
 	f := Fork{cell: Cell{Level: st.level(r.Limit, now), Rule: unique.Make(r)}}
 	if st.Leases != "" {
@@ -63,12 +63,12 @@ func (f Fork) Deficit(of Limit, now calendar.Moment) int64 {
 type Branch struct {
 	Rule   Rule
 	State  State
-	Common int64            // deficit at its fork
-	Forked ledger.LeaseText // leases at its fork
+	Common int64            // units that were used when the two versions diverged
+	Forked ledger.LeaseText // leases that were active when the two versions diverged
 	Age    int              // negative if it forked before the local version, positive if after
 }
 
-// MergeBranch adds the usage of a diverged version to the bucket, and updates own, the bucket's fork.
+// MergeBranch adds the usage of a diverged version to the bucket. It also updates own, the bucket's state when it diverged.
 func (b *Cell) MergeBranch(other *Branch, own *Fork, now calendar.Moment) Change {
 	b.kind().refresh(b, now)
 	if other.Rule.Version > b.Rule.Value().Version {
@@ -84,7 +84,7 @@ func (b *Cell) MergeBranch(other *Branch, own *Fork, now calendar.Moment) Change
 	theirs := l.convertDebt(other.State.Deficit, from)
 	common := l.convertDebt(other.Common, from)
 	if other.State.level(from, now).deficit(from, now) == 0 {
-		theirs, common = 0, 0 // such as a quota whose period is over
+		theirs, common = 0, 0 // the other version's usage has expired, as when its quota period is over
 	}
 	b.Level.units = l.unitsAt(max(ours, theirs, ours+theirs-own.join(b, common, other.Age, now)))
 	return Change{Scope: AllChanged}

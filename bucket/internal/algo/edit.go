@@ -19,7 +19,7 @@ func (b *Cell) adoptsLimit(req *Request, l Limit, now calendar.Moment) bool {
 		return false
 	}
 	sameVersion := req.Version == version
-	ownerPrevails := req.Own && sameVersion // the nodes' limits files differ
+	ownerPrevails := req.Own && sameVersion // if two nodes' limits files differ, the owner's file wins
 	planChanged := req.Planned && (sameVersion || req.Limit.sameParams(l))
 	return ownerPrevails || req.Replace || planChanged || b.isTombstone(now)
 }
@@ -55,7 +55,7 @@ func (b *Cell) switchLimit(req *Request, now calendar.Moment) (newPeriod bool) {
 // switchLimit.
 func (b *Cell) adopt(req *Request, now calendar.Moment) {
 	if b.acceptsOlderVersion(req, now) {
-		b.refill(now) // like a dropped bucket, it has no usage to carry over
+		b.refill(now) // closes an ended period, so that its usage is not carried over to the new limit
 	}
 	r, c := b.Rule.Value(), b.convert(req, now)
 	if k, ok := r.kind().kind.(historyKind); ok && r.kind() == req.Limit.kind() {
@@ -168,8 +168,8 @@ func (req *Request) editedAt(now calendar.Moment, written int64) calendar.Moment
 	return now
 }
 
-// preview decides a peek by the request's limit, without changing the bucket. It returns false if the kind declines,
-// because the bucket has to adopt that limit.
+// preview decides a peek by the request's limit, without changing the bucket. It returns false, and no decision, if the
+// algorithm requires the bucket to switch to that limit first: see rateKind.preview.
 func (b *Cell) preview(req *Request, now calendar.Moment, o *Response) (ok bool) {
 	req.recordPause(b.lock(), now)
 	*o, ok = req.Limit.kind().preview(b, *req, now)

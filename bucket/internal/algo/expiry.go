@@ -35,7 +35,8 @@ func (b *Cell) ExpiresBy(mono int64, now calendar.Moment) bool {
 	return b.kind().expiresBy(b.Rule.Value().Limit, b.Level, mono, now)
 }
 
-// Needed reports whether the bucket must be kept even if it is full: for its History or its Lock, or as a tombstone.
+// Needed reports whether the bucket must be kept even if it is full: it has earlier usage (History), a lockout or a
+// pause, or a refund, reset or release that a merge must not undo.
 func (b *Cell) Needed(now calendar.Moment) bool {
 	needed, _ := b.retains(now)
 	return needed || b.HasTombstone(now) || b.currentLock(now) != Lock{}
@@ -54,7 +55,7 @@ type Gauge struct {
 	limit          Limit
 	expired        int64 // a bucket is full if its Level.at is at or before this time
 	exhaustedBelow int64 // a bucket with fewer units is exhausted
-	reports        bool  // the usage of the previous period counts too
+	reports        bool  // set if the previous period counts as usage too, while reports can read it
 }
 
 // Gauge returns a gauge for this moment.
@@ -66,7 +67,7 @@ func (g *Gauge) Read(b *Cell, now calendar.Moment) (fraction float32, exhausted 
 	if v.at <= g.expired {
 		v.units = capacity
 	} else {
-		v.accrue(g.limit, now.Mono) // adds nothing without a rate
+		v.accrue(g.limit, now.Mono) // changes nothing unless the limit refills continuously
 	}
 	used := capacity - v.units
 	if g.reports {

@@ -42,7 +42,8 @@ func (b *Cell) Join(other Cell, now calendar.Moment) (c Change, exact bool) {
 	b.setLock(b.lock().join(other.lock()).current(l, now))
 	l.kind().merge(b, ours, written, now)
 	b.setLedger(ours)
-	if reserved > 0 && l != old && l.n > 0 && ours.ResetAt == 0 { // one version has missed an edit; keep its reservations
+	// One version has missed an edit of the rate. Keep enough debt that new takes queue behind the callers who already wait.
+	if reserved > 0 && l != old && l.n > 0 && ours.ResetAt == 0 {
 		b.Level.units = min(b.Level.units, l.unitsAfterReservations(reserved))
 	}
 	if k, ok := l.kind().kind.(planKind); ok {
@@ -51,7 +52,7 @@ func (b *Cell) Join(other Cell, now calendar.Moment) (c Change, exact bool) {
 	return changedIf(newPeriod || b.Rule != oldRule || b.Export(now) != oldState), exact
 }
 
-// editLedger converts the ledger of a bucket that may have missed an edit, from its limit to the newer one.
+// editLedger converts the usage counters of a bucket that may have missed an edit, from its own limit to the newer one.
 func editLedger(g ledger.Ledger, from, to Limit, now calendar.Moment) ledger.Ledger {
 	convertLedger(&g, from, to)
 	if k, ok := from.kind().kind.(retimingKind); ok {

@@ -80,19 +80,20 @@ type replicatedKind interface {
 	install(b Cell, sent ledger.LeaseText, now calendar.Moment) Cell
 	// followLevel implements [Cell.FollowLevel].
 	followLevel(b *Cell, deficit int64, now calendar.Moment)
-	// completeLedger adds to a stored ledger the usage that only the refilled bucket records. trimLedger removes what
-	// need not be stored.
+	// completeLedger adds to the stored per-owner usage counters g the usage that only the refilled bucket b records.
+	// trimLedger is its inverse: it removes from g what need not be stored.
 	completeLedger(b Cell, g ledger.Ledger, now calendar.Moment) ledger.Ledger
 	trimLedger(b Cell, g ledger.Ledger) (Cell, ledger.Ledger)
 	// tombstoneLife returns how long a refund or reset must be remembered: the time that any older version of the
 	// bucket may take to become full.
 	tombstoneLife(l Limit, now calendar.Moment) time.Duration
-	// merge sets the usage of a bucket to that of a merged ledger. Written is the time of the last write to either
-	// version.
+	// merge sets the usage of b from g, the merged usage counters of two versions of the bucket. Written is the time of
+	// the last write to either version.
 	merge(b *Cell, g ledger.Ledger, written int64, now calendar.Moment)
 }
 
-// A historyKind stores a History in its buckets: the previous period of a quota, or a rate's usage under a larger plan.
+// A historyKind is an algorithm whose buckets also store earlier usage (a History): the previous period of a quota, or a
+// rate's usage under a larger plan.
 type historyKind interface {
 	validHistory(h History) bool
 	// inherit computes the History, and adjusts the conversion, when a bucket switches to another limit of the same
@@ -103,16 +104,16 @@ type historyKind interface {
 	// retains reports whether a full bucket must be kept for its history, and how many tokens usage reports would lose
 	// without it.
 	retains(b Cell, now calendar.Moment) (needed bool, reported int64)
-	// postponesEdit reports whether a peek has to work on a clone, because a refresh would change the effect of an edit
-	// that the bucket has not seen yet.
+	// postponesEdit reports whether a peek has to work on a copy, because a refill under the old limit would change the
+	// effect of an edit of the limit that the bucket has not seen yet.
 	postponesEdit(b *Cell, dryRun bool, now calendar.Moment) bool
 }
 
-// A planKind loses usage when a bucket adopts a smaller limit. So it needs special rules for limits that are used
-// alternately on one bucket, such as plans.
+// A planKind is an algorithm that caps a bucket's usage at the new burst when the bucket switches to a smaller limit. Only rates
+// do. Its methods keep that usage from being lost when one key alternates between limits, such as pricing plans.
 type planKind interface {
-	// canDecideByTime reports whether apply can decide by the other limit while the bucket keeps l: see
-	// Cell.decideByTime.
+	// canDecideByTime reports whether a bucket with the limit l can decide a check by the other limit without switching
+	// to it. That works if both measure usage as the time until the bucket is full: see Cell.decideByTime.
 	canDecideByTime(l, other Limit) bool
 	// outranks reports whether a merged bucket gets the limit l rather than the other limit, which has the same
 	// version.
@@ -122,14 +123,15 @@ type planKind interface {
 	absorb(b Cell, other Limit, now calendar.Moment) Level
 }
 
-// A periodicKind counts in periods of the wall clock. Its Level.at is the end of the period, in Unix nanoseconds.
+// A periodicKind is an algorithm that counts usage per period of the wall clock, as quotas do. Its Level.at is the end
+// of the period, in Unix nanoseconds.
 type periodicKind interface {
 	// ended reports whether the period of a level is over.
 	ended(l Limit, v Level, now calendar.Moment) bool
 	// align converts the end of a period, as another node or an earlier run has computed it, into a local Level.at.
 	align(l Limit, end int64) int64
-	// continues reports whether the request's limit, which is of this kind, takes over the level v without refilling it
-	// first.
+	// continues reports whether the usage in v carries over to the request's limit even if its period under the old
+	// limit, from, has ended by now. The request's limit must be of this kind.
 	continues(req Request, from Limit, v Level, now calendar.Moment) bool
 	// usageExpired reports whether the usage that an edit carried over from the limit from to l has expired since. Edit
 	// is the Unix time of that edit, or 0 if unknown.
@@ -141,10 +143,11 @@ type periodicKind interface {
 	exportHistory(b Cell, deficit int64, now calendar.Moment) History
 }
 
-// A prolongingKind may count usage for longer than the limit that it replaces.
+// A prolongingKind is an algorithm in which an edit can make usage expire later, as with a longer window. prolongs
+// reports whether replacing the limit from with l may do that.
 type prolongingKind interface{ prolongs(l, from Limit) bool }
 
-// A retimingKind adjusts the expiry of leases when a bucket switches to another limit of the same kind.
+// A retimingKind is an algorithm that moves the expiry of existing leases when the limit is edited, as for a longer window.
 type retimingKind interface {
 	retime(held ledger.Leases, from, to Limit)
 }
@@ -166,7 +169,7 @@ type kindInfo struct {
 	kind
 	name      string // the first word of Limit.Kind, which is stored and sent
 	counts    units  // what it counts; decides which operations fit, and whether usage survives a change of kind
-	credits   bool   // a refund counts even if its bucket is full: see ledger.Ledger.AddCredit
+	credits   bool   // set if a refund to a full bucket is kept, to cancel usage that arrives later
 	hasLeases bool   // buckets have leases, so a few of them can take much of the memory
 }
 
@@ -194,7 +197,7 @@ func (l Limit) kind() *kindInfo {
 // do.
 func (l Limit) HasLeases() bool { return l.kind().hasLeases }
 
-// KeepsCredit reports whether a refund counts even if its bucket is full.
+// KeepsCredit reports whether a refund to a full bucket is kept, to cancel usage that arrives later.
 func (l Limit) KeepsCredit() bool { return l.kind().credits }
 
 // Options returns the options of the limit.

@@ -10,7 +10,7 @@ import (
 
 // This file has the leases of a cell, which concurrency limits and windows share.
 
-// StrayLife is the longest lifetime of the tombstone that the release of an unknown lease leaves.
+// StrayLife is the longest time for which a bucket remembers the release of a lease that it never had.
 const StrayLife = time.Hour
 
 func (b *Cell) held() ledger.Leases {
@@ -48,13 +48,13 @@ func (b *Cell) setLists(held, released ledger.Leases) {
 	b.setRare(r)
 }
 
-// setHeld gives the bucket these leases, and the level that follows from them.
+// setHeld replaces the bucket's active leases, and recomputes its number of free slots.
 func (b *Cell) setHeld(held ledger.Leases) {
 	b.Level = levelOf(b.Rule.Value().Limit, held)
 	b.setLists(held, b.released())
 }
 
-// levelOf returns the level of a bucket with these leases.
+// levelOf returns the number of free slots and the last expiry time of a bucket with these leases.
 func levelOf(l Limit, held ledger.Leases) Level {
 	v := Level{units: max(l.burst-int64(len(held)), -l.burst), at: math.MinInt64}
 	if len(held) > 0 {
@@ -92,14 +92,14 @@ func (b *Cell) addTombstone(id ledger.LeaseID, held ledger.Leases, now calendar.
 	b.setReleased(b.released().With(l), now)
 }
 
-// setReleased stores those tombstones that have not expired, up to about two for each slot.
+// setReleased stores the unexpired records (tombstones) of released leases, up to about two for each slot of the limit.
 func (b *Cell) setReleased(all ledger.Leases, now calendar.Moment) {
 	most := int(min(2*b.Rule.Value().burst+8, ledger.MaxLeases))
 	b.setLists(b.held(), all.Unexpired(now.Clock.Steady()).Trim(most))
 }
 
-// stamp returns a new timestamp for a lease, by which merges order its versions. It is later than after, than the last
-// reset, and than the writer's earlier timestamps.
+// stamp returns a new timestamp for a lease, by which merges order its versions. It is later than the argument after,
+// the bucket's last reset, and this owner's earlier timestamps.
 func (b *Cell) stamp(after int64, now calendar.Moment) int64 {
 	_, reset, _ := b.ledgerHead()
 	b.ensureExt().written = max(now.Clock.UnixNano(), max(after, reset, b.written())+1)

@@ -68,8 +68,8 @@ func (l Limit) Share(n int) Limit {
 	}
 	g := gcd(share.n, parts)
 	share.n, parts = share.n/g, parts/g
-	// The rest of the divisor multiplies the units per token, which is exact. If the capacity would overflow, it
-	// divides the units per nanosecond instead, which rounds down.
+	// Divide the rate n/d by what is left of parts. Multiplying d is exact. If the capacity would then overflow, divide
+	// n instead, which rounds down.
 	if room := maxCapacity / share.burst / share.d; parts <= room {
 		share.d *= parts
 	} else {

@@ -86,7 +86,8 @@ func (k Lock) next(length time.Duration, now calendar.Moment) Lock {
 	return Lock{At: at, Until: max(wall+int64(length), at+1)}
 }
 
-// A lockState is the lock of a bucket, and the unconfirmed usage that keeps a new lockout from beginning.
+// A lockState is a bucket's lockout or pause, and the usage that must not cause a lockout, such as tokens that may yet
+// be refunded.
 type lockState struct {
 	Lock
 	unconfirmed
@@ -124,8 +125,8 @@ func (b *Cell) Locked(now calendar.Moment) bool {
 	return b.rare().lock != nil && b.lock().remaining(b.Rule.Value().Limit, now) > 0
 }
 
-// applyLocking wraps the kind's apply for a bucket that has a lock or can get one. Further denials do not extend a
-// lockout.
+// applyLocking applies an operation to a bucket that has a lockout or a pause, or can get one. Further denials do not
+// extend a lockout.
 func (b *Cell) applyLocking(req Request, now calendar.Moment) (Response, Change) {
 	op, changed, began := req.Op, false, false
 	l, lock := b.Rule.Value().Limit, b.currentLock(now)
@@ -160,8 +161,8 @@ func (b *Cell) applyLocking(req Request, now calendar.Moment) (Response, Change)
 	o.LockBegan = began
 	pending := b.lockState().unconfirmed
 	switch {
-	case lockout == 0: // keep pending, since the key may return to a plan with a lockout
-	case op == OpReset, lock.remaining(l, now) > 0, lock.Paused: // a bucket that a pause has emptied is not the key's fault
+	case lockout == 0: // this limit has no lockout; keep pending, since the key may return to a plan that has one
+	case op == OpReset, lock.remaining(l, now) > 0, lock.Paused: // no new lockout; a pause, not the key, may have emptied the bucket
 		pending = unconfirmed{}
 	case pending.beginsLock(&req, &o.Decision, now.Mono):
 		lock = lock.next(lockout, now)
@@ -182,10 +183,12 @@ func (b *Cell) applyLocking(req Request, now calendar.Moment) (Response, Change)
 func (k Lock) respond(l Limit, req *Request, now calendar.Moment, d *Decision) {
 	left := k.remaining(l, now)
 	if k.pausesRate(l) {
-		left = max(req.pauseLeft, 0) // reuse the level's clock reading; a second one would differ, which would look like a queue
+		// Reuse the value that the wait for tokens was computed from. A second clock reading would make the pause end
+		// before that wait, as if other callers were queued.
+		left = max(req.pauseLeft, 0)
 	}
 	if left == 0 {
-		if !d.Allowed && req.DryCost > 0 && !k.Paused { // the real check would begin a lock
+		if !d.Allowed && req.DryCost > 0 && !k.Paused { // the real check would lock the key out, so report that wait
 			d.RetryAfter = notBefore(d.RetryAfter, l.Options().Lockout)
 		}
 		return

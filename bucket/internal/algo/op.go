@@ -26,7 +26,7 @@ const (
 	slotUnit
 	hitUnit
 
-	costUnits = tokenUnit | hitUnit // the units of which a check takes as many as its cost
+	costUnits = tokenUnit | hitUnit // limits in which a check uses as much as its cost, rather than one slot
 	anyUnit   = costUnits | slotUnit
 )
 

@@ -6,7 +6,7 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/calendar"
 )
 
-// A pause is a Lock that a caller sets, after a vendor has told it to slow down. No take starts during the pause.
+// A pause is a Lock that a caller sets, as when a third-party API has told it to slow down. No take starts during the pause.
 //
 // A rate also withholds its tokens, so that the waiting callers resume at the rate and not in one burst: it acts as if it had a
 // single token at the end of the pause (see Level.available). The ordinary reservation logic then yields start times after the

@@ -7,11 +7,10 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
-// The plans of a limit share one bucket, which adopts the limit of each Planned take as it adopts an edit. Quotas and
-// concurrency limits keep all their usage that way. A rate cannot: after a downgrade its bucket is merely empty, since
-// a debt the size of the larger burst could take days to refill at the smaller rate. A caller could then refill the
-// larger plan by switching back and forth. So the bucket keeps the level of the larger plan as its History, until that
-// level would be full again.
+// A key has one bucket for all plans (named sets of parameters) of a limit, and the bucket switches to the plan of each take.
+// Quotas and concurrency limits keep all their usage that way. A rate cannot: after a downgrade its bucket is merely empty, since
+// a debt the size of the larger burst could take days to refill at the smaller rate. A caller could then refill the larger plan by
+// switching back and forth. So the bucket keeps the token count of the larger plan as its History, until that would be full again.
 
 // An excess is the usage of a rate under an earlier, larger plan, which did not fit into the burst of the current plan.
 type excess struct {
@@ -33,7 +32,7 @@ func readExcess(h History) (x excess, at int64, ok bool) {
 	return x, at, true
 }
 
-// excessAt decodes the excess in a History, and refills it up to now.
+// excessAt decodes the usage under an earlier, larger plan from h, less what has refilled by now.
 func excessAt(h History, now calendar.Moment) excess {
 	x, at, ok := readExcess(h)
 	elapsed := time.Duration(now.Clock.UnixNano() - at)
@@ -54,7 +53,7 @@ func (x excess) history(now calendar.Moment) History {
 // inUnitsOf returns the deficit in units of another limit.
 func (x excess) inUnitsOf(l Limit) int64 { return l.scale(x.deficit, x.limit) }
 
-// applyTo lowers a level of the limit l until its deficit is at least the excess, but not below empty.
+// applyTo lowers the token count v of the limit l until it shows at least the usage x of the earlier plan, but not below empty.
 func (x excess) applyTo(l Limit, v Level) Level {
 	v.units = min(v.units, max(l.capacity()-x.inUnitsOf(l), 0))
 	return v
@@ -93,7 +92,7 @@ func (*rateKind) inherit(b Cell, c conversion, req Request, now calendar.Moment)
 	return c
 }
 
-// outranks prefers the larger burst, which can hold the usage of both plans.
+// outranks gives a merged bucket the plan with the larger burst, since that can hold the usage of both plans.
 func (*rateKind) outranks(l, other Limit) bool { return l.burst > other.burst }
 
 // updateExcess applies an operation to the stored usage of the larger plan too. Units is how much the operation has
@@ -129,8 +128,8 @@ func (*rateKind) retains(b Cell, now calendar.Moment) (needed bool, reported int
 	return excessAt(b.history(), now).deficit > 0, 0
 }
 
-// postponesEdit is true for a dry run. An edit applies from the bucket's last refill, so a refill by the dry run would
-// delay it.
+// postponesEdit makes a dry run work on a copy. An edited rate applies no earlier than the bucket's last refill, so a
+// refill by the dry run would delay an edit that the bucket has not seen yet.
 func (*rateKind) postponesEdit(b *Cell, dryRun bool, _ calendar.Moment) bool {
 	return dryRun && b.Rule.Value().n > 0
 }

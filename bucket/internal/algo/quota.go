@@ -223,7 +223,8 @@ func (req *Request) missesSpan(current calendar.Span) bool {
 		return false
 	}
 	if req.Period != current.ID() && req.Since > int64(req.Period) && current.Has(req.Since) {
-		return req.Period.EndedBy(req.Since) // otherwise the edit has carried its usage into this period
+		// The limit was edited since the refunded period began. Unless that period was over by then, its usage moved to this one.
+		return req.Period.EndedBy(req.Since)
 	}
 	return !current.Has(int64(req.Period))
 }
@@ -248,7 +249,7 @@ func (b *Cell) credit(req *Request, used int64, now calendar.Moment) {
 // difference.
 func (b *Cell) HasCredit() bool { return b.hasLedger() && b.ext.ledger.HasCredit() }
 
-// redeem offsets a late charge, which has just been applied, against the credit from a refund that overtook it. It
+// redeem cancels a late charge that has just been applied, if its refund has arrived first and was kept as a credit. It
 // reports whether the bucket has changed.
 func (b *Cell) redeem(req *Request, now calendar.Moment) bool {
 	r := b.Rule.Value()
@@ -300,7 +301,7 @@ func (*quotaKind) ended(l Limit, v Level, now calendar.Moment) bool {
 
 func (k *quotaKind) export(l Limit, v Level, _ ledger.Leases, now calendar.Moment) (deficit int64, _ ledger.LeaseText) {
 	if k.ended(l, v, now) {
-		now.Clock.Observe(v.at) // or a next owner whose clock is behind would begin the period again
+		now.Clock.Observe(v.at) // record that the period has ended, or a later owner whose clock is behind would begin it again
 		return 0, ""
 	}
 	return l.capacity() - v.units, ""

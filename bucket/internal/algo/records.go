@@ -29,7 +29,7 @@ func (b *Cell) Durable() bool {
 	}
 }
 
-// historyBytes is how much HeapBytes grows when a period with one writer is closed and stored as the history.
+// historyBytes is how much HeapBytes grows when an ended period is stored as the history, if only one owner has counted its usage.
 const historyBytes = 96
 
 // Growth returns by how many bytes a billed bucket will grow when its period ends.
@@ -40,8 +40,8 @@ func (b *Cell) Growth() int64 {
 	return historyBytes
 }
 
-// Compact shrinks a quota's ledgers by folding the counters of the writers older than w into one. The newest spare of those
-// stay separate. A later merge may lose further usage of a folded writer, so the caller must know that no node has any.
+// Compact shrinks a quota's bucket by summing the usage counters of the owners before w into one. Spare is how many of the newest
+// stay separate. A later merge may lose unmerged usage of the summed owners, so the caller must know that no node has any.
 func (b *Cell) Compact(w ledger.Writer, spare int, now calendar.Moment) Change {
 	if !b.Rule.Value().IsQuota() || b.ext == nil {
 		return Change{}
@@ -49,7 +49,7 @@ func (b *Cell) Compact(w ledger.Writer, spare int, now calendar.Moment) Change {
 	changed := false
 	p, text, _ := decodePeriod(b.history())
 	if text.SharesBefore(w) >= spare+2 {
-		g, _ := text.Decode() // historyOf has written it
+		g, _ := text.Decode() // cannot fail: historyOf has encoded it
 		changed = g.Compact(w, spare, now.Clock.UnixNano())
 		if changed {
 			b.setHistory(historyOf(p.Span, g))
@@ -65,7 +65,7 @@ func (b *Cell) Compact(w ledger.Writer, spare int, now calendar.Moment) Change {
 	return changedIf(changed)
 }
 
-// Writers returns how many writers the ledger lists.
+// Writers returns how many per-owner usage counters the bucket stores.
 func (b *Cell) Writers() int {
 	shares, _, _ := b.ledgerHead()
 	return int(shares)

@@ -27,8 +27,8 @@ type Request struct {
 	Since   int64
 
 	Tier      Tier
-	NamedDay  uint8  // bucket.Take.AnchorDay
-	NamedPlan string // bucket.Take.NamedPlan
+	NamedDay  uint8  // the billing day that the caller has named, or 0
+	NamedPlan string // the plan that the caller has named: see bucket.Take.NamedPlan
 
 	Cost    int64 // tokens; negative for a refund, a reset or a release
 	DryCost int64
@@ -45,7 +45,7 @@ type Request struct {
 	Strays StrayLimit    // required for OpRelease if Writer is set
 }
 
-// A StrayLimit bounds the tombstones for releases of unknown leases.
+// A StrayLimit bounds how many releases of unknown leases are recorded, since any client can make them up.
 type StrayLimit interface {
 	AdmitStray(now calendar.Moment) bool
 }
@@ -114,9 +114,9 @@ func (req *Request) retryCost() int64 {
 	return req.wanted()
 }
 
-// ageSlack is the tolerance for comparing the time of a late (owed) charge with that of its refund, since Age does not
-// include the time on the network. Timeout is enough: a charge that takes longer is sent again, and the retry is offset
-// against a refund that has overtaken it.
+// ageSlack is the tolerance for deciding whether a charge that is delivered late was made before a refund. Age leaves
+// out the time on the network, and Timeout bounds that time: a charge that takes longer is sent again, and the retry is
+// then offset against the refund.
 func (req *Request) ageSlack() time.Duration { return max(req.Timeout, 100*time.Millisecond) }
 
 // issuedAt returns when the client made an operation that is delivered late, in Unix nanoseconds. The time on the

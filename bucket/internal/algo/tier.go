@@ -27,9 +27,9 @@ type Tier struct {
 	StandIn   bool
 }
 
-// Tiers encodes up to two PeriodTiers, the later first. It is stored on disk. Each has the signed varints end, changes,
-// quota, day and the length of the plan, and then the plan. If the later one has a Notice, or a Named that is not its
-// Plan, those follow the second tier, where v0.4.0 stops reading.
+// Tiers encodes up to two PeriodTiers, the later first. It is stored on disk. Each is the signed varints End, changes,
+// Quota, Day and len(Plan), followed by Plan. If the later one has a Notice, or its field Named differs from Plan, those
+// two fields come after the second tier, where v0.4.0 stops reading.
 type Tiers string
 
 // A PeriodTier is the plan, the quota and the billing day that applied last in one period of a quota.
@@ -123,14 +123,14 @@ func (s Tiers) Valid() bool {
 	return ok
 }
 
-// Last returns the tier of the latest period.
+// Last returns the plan, the quota and the billing day stored for the latest period.
 func (s Tiers) Last() PeriodTier {
 	all, _ := s.decode() // it was validated when it was read
 	return all[0]
 }
 
-// TierOf returns the stored tier of a period. It picks the one with the nearest end, since an edit or a merge may have
-// moved the period's end.
+// TierOf returns the plan, the quota and the billing day stored for a period. It picks the record with the nearest end,
+// since an edit or a merge may have moved the period's end.
 func (b *Cell) TierOf(p PeriodUsage) PeriodTier {
 	r := b.Rule.Value()
 	all, _ := r.Tiers.decode()
@@ -174,7 +174,7 @@ func (b *Cell) recordTier(req *Request, o *Response, used int64, now calendar.Mo
 	}
 	last := b.Rule.Value().Tiers.Last()
 	isCurrent := b.isCurrentTier(last, now)
-	if isCurrent && req.Age > 0 { // the operation was delivered late, so the stored tier is newer
+	if isCurrent && req.Age > 0 { // the operation was delivered late, so the stored plan and quota are newer than its own
 		return
 	}
 	next := PeriodTier{
@@ -194,14 +194,15 @@ func (b *Cell) recordTier(req *Request, o *Response, used int64, now calendar.Mo
 	if isCurrent && denied && next.Plan == last.Plan && quotaFell {
 		next.Quota = last.Quota
 	}
-	if req.Cost == 0 && last.End != 0 { // a charge of zero comes from an operator, or confirms an earlier take
+	// A charge of zero comes from an operator or confirms an earlier take, so it does not change the plan that the caller named.
+	if req.Cost == 0 && last.End != 0 {
 		next.Named = last.Named
 	}
 	b.setTier(next, isCurrent)
 }
 
-// storesTierOf reports whether the bucket has to store the tier of a request. An ordinary quota, which has neither
-// billing nor a plan, needs no tier.
+// storesTierOf reports whether the bucket has to store the request's plan, quota and billing day for usage reports. A
+// quota with neither billing nor a plan need not.
 func (b *Cell) storesTierOf(req *Request) bool {
 	r, tier := b.Rule.Value(), &req.Tier
 	ordinary := r.Tiers == "" && !r.billed() && tier.Plan == "" && !tier.Unlimited
@@ -209,8 +210,8 @@ func (b *Cell) storesTierOf(req *Request) bool {
 	return !tier.StandIn && !ordinary && !tooLong
 }
 
-// inheritPlan copies the plan of the last tier into t if the request names no plan, and either runs under an override or uses
-// no tokens. IsCurrent says that the last tier belongs to the current period.
+// inheritPlan keeps the stored plan, last.Plan, in t if the request has no plan, and either runs under a per-key
+// override or uses no tokens. IsCurrent says that last belongs to the current period.
 func (t *PeriodTier) inheritPlan(last *PeriodTier, req *Request, isCurrent, denied bool) {
 	usedNothing := denied || req.Cost == 0
 	switch {
@@ -224,14 +225,14 @@ func (t *PeriodTier) inheritPlan(last *PeriodTier, req *Request, isCurrent, deni
 	}
 }
 
-// isCurrentTier reports whether a tier belongs to the current period. Their ends can differ, since an edit may have
-// moved the period's end.
+// isCurrentTier reports whether the stored plan and quota t belong to the current period. Comparing the ends is not
+// enough, since an edit may have moved the period's end.
 func (b *Cell) isCurrentTier(t PeriodTier, now calendar.Moment) bool {
 	return t.End == b.Level.at || t.End > now.Clock.In(b.Rule.Value().period())
 }
 
-// setTier stores the tier of the current period. If isCurrent is set, it replaces the last tier. Otherwise the last
-// tier becomes that of the previous period.
+// setTier stores the plan, the quota and the billing day of the current period. If isCurrent is set, they replace the
+// latest record. Otherwise that record becomes the previous period's.
 func (b *Cell) setTier(next PeriodTier, isCurrent bool) {
 	r := b.Rule.Value()
 	all, _ := r.Tiers.decode()
@@ -247,7 +248,7 @@ func (b *Cell) setTier(next PeriodTier, isCurrent bool) {
 	}
 }
 
-// cover raises the stored quota to tokens, if a report would otherwise show some of them as overage.
+// cover raises the quota that reports show for the current period to tokens, so that this much usage is not shown as overage.
 func (b *Cell) cover(tokens int64, now calendar.Moment) {
 	r := b.Rule.Value()
 	if b.coveredNow(r, tokens) < tokens {
@@ -257,8 +258,8 @@ func (b *Cell) cover(tokens int64, now calendar.Moment) {
 	}
 }
 
-// coverFormer keeps existing usage from becoming overage after the request's limit has replaced the former rule. A
-// bucket without a tier has no other record of the former quota.
+// coverFormer keeps reports from showing usage that the former quota allowed as overage, after the request's limit has
+// replaced it. A bucket without a stored PeriodTier has no other record of the former quota.
 func (b *Cell) coverFormer(former Rule, req *Request, now calendar.Moment) {
 	if !former.hasTiers() || !b.Rule.Value().hasTiers() {
 		return
@@ -285,7 +286,7 @@ func (b *Cell) coverOwed(req *Request, used int64, now calendar.Moment) {
 	b.cover(covered(quota, b.Deficit()-overage), now)
 }
 
-// join merges the tiers of two versions of a bucket. It is idempotent and commutative.
+// join merges the stored plans, quotas and billing days of two versions of a bucket. It is idempotent and commutative.
 func (s Tiers) join(other Tiers) Tiers {
 	if s == other || s == "" || other == "" {
 		return max(s, other)

@@ -7,11 +7,11 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
-// tokenBased has the methods that rates and quotas share. Their whole state is their level, and their ledgers count
-// units for each writer.
+// tokenBased has the methods that rates and quotas share. Both keep usage as a token count rather than as leases, and
+// merge it through one counter for each owner.
 type tokenBased struct{ kindDefaults }
 
-// tombstoneLife is the time in which a bucket refills from the deepest possible debt.
+// tombstoneLife keeps the record of a refund or reset for as long as a stale copy may take to refill from the deepest debt.
 func (*tokenBased) tombstoneLife(l Limit, now calendar.Moment) time.Duration {
 	if fill := l.FillTime(now.Clock); fill != Never && fill <= maxTombstoneLife/2 {
 		return 2*fill + l.Options().MaxWait

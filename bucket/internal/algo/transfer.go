@@ -53,7 +53,7 @@ func (b *Cell) Import(st *State, now calendar.Moment) {
 	*b = b.kind().install(*b, st.Leases, now)
 }
 
-// FollowLevel applies a change of the level to a replica.
+// FollowLevel sets the token count of a replica's bucket from the deficit (units below full) that its owner has sent.
 func (b *Cell) FollowLevel(deficit int64, now calendar.Moment) { b.kind().followLevel(b, deficit, now) }
 
 // FollowLease applies a changed lease to a replica. It returns false if the limit has no leases.

@@ -12,26 +12,26 @@ import (
 // briefly, and at worst a failover begins a lockout that the key's usage justifies.
 type unconfirmed struct {
 	holds  int32 // allowed takes whose multi-limit check is still undecided: see bucket.Take.Held
-	denied int32 // the highest cost that was denied while there were holds, or 0
+	denied int32 // the highest cost that was denied while holds was above zero, or 0
 	// The following times are on the monotonic clock, or 0 if unset.
-	heldUntil int64 // when the holds time out, since their sender may have failed
+	heldUntil int64 // when those undecided takes are forgotten, since their sender may have failed
 	lateUntil int64 // when the usage that was delivered late will have expired
 }
 
-// holdLife is the timeout for the refund or the confirmation of a held take. It is far longer than a check takes.
+// holdLife is how long a bucket waits for a take of a multi-limit check to be refunded or confirmed. A check takes far less time.
 const holdLife = 2 * time.Second
 
-// beginsLock updates u for an operation on an unlocked key, and reports whether a lockout begins. That requires a
-// denied cost that the limit could allow, and that is still too high once no usage is unconfirmed.
+// beginsLock updates u for an operation on an unlocked key, and reports whether a lockout begins. It does if a cost
+// within the burst was denied, and the denial does not depend on usage that may yet be refunded or was delivered late.
 func (u *unconfirmed) beginsLock(req *Request, d *Decision, mono int64) bool {
 	u.expire(mono)
 	if supersedesEarlierUsage(req, d) {
-		*u = unconfirmed{} // just as if the bucket had been dropped
+		*u = unconfirmed{} // forget the earlier usage, as the sweep does when it drops a full bucket
 	}
 	isTake := req.Op == OpTake || (req.Locks && req.Cost > 0)
 	denied := false
 	switch {
-	case req.Op == OpPeek || req.Applied != 0: // a peek or a repeat adds no usage
+	case req.Op == OpPeek || req.Applied != 0: // a peek, or a retry that was already counted, adds no usage
 	case req.Age > 0:
 		u.recordLateUsage(req, d, mono)
 	case isTake && !d.Allowed:
@@ -44,7 +44,7 @@ func (u *unconfirmed) beginsLock(req *Request, d *Decision, mono int64) bool {
 	return denied && u.holds == 0 && u.lateUntil == 0
 }
 
-// expire forgets the holds and the late usage whose time has passed.
+// expire forgets undecided takes that have timed out, and usage that was delivered late and has expired.
 func (u *unconfirmed) expire(mono int64) {
 	if u.heldUntil <= mono {
 		*u = unconfirmed{lateUntil: u.lateUntil}
@@ -77,8 +77,8 @@ func (u *unconfirmed) recordLateUsage(req *Request, d *Decision, mono int64) {
 	u.lateUntil = max(u.lateUntil, mono+int64(lasts))
 }
 
-// recordDenial reports whether a denial can justify a lockout, which a cost above the burst cannot. While there are
-// holds, it keeps the cost for endHold.
+// recordDenial reports whether a denial can justify a lockout, which a cost above the burst cannot. While other takes
+// may yet be refunded, it saves the denied cost, which endHold checks again.
 func (u *unconfirmed) recordDenial(req *Request, d *Decision) (justifiesLock bool) {
 	justifiesLock = req.Cost <= d.Burst
 	if justifiesLock && u.holds > 0 && req.MaxWait == 0 {
@@ -95,8 +95,8 @@ func (u *unconfirmed) addHold(mono int64) {
 	}
 }
 
-// endHold counts the refund or the confirmation of a held take. After the last one, it reports whether a cost that
-// was denied in the meantime would still be denied.
+// endHold records that a take of a multi-limit check was refunded or confirmed. Once none is undecided, it reports
+// whether a cost that was denied in the meantime would still be denied.
 func (u *unconfirmed) endHold(d *Decision) (stillDenied bool) {
 	u.holds--
 	if u.holds > 0 {

@@ -73,7 +73,7 @@ func (k *windowKind) apply(b *Cell, req Request, now calendar.Moment) (o Respons
 		}
 		allowed = req.Cost <= free
 		c.hits = k.add(b, min(req.Cost, free+l.burst), max(req.Age, 0), now)
-		whole = free == l.burst // even a charge of zero may have created the bucket, which replicas then need
+		whole = free == l.burst // the bucket may be new, so replicate all of it, even if the charge adds no hit
 	case allowed:
 		c.hits = k.add(b, req.Cost, 0, now)
 	}
