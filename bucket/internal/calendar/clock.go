@@ -12,7 +12,7 @@ type Clock struct {
 	wall    func() time.Time
 	ahead   atomic.Int64            // how far wall is ahead of the corrected time, in nanoseconds
 	setTime atomic.Int64            // after Set, the corrected time when the Clock was created; otherwise 0
-	latest  atomic.Int64            // see Latest
+	latest  atomic.Int64            // latest start of a quota period that any bucket has begun, in Unix nanoseconds
 	setback atomic.Pointer[setback] // nil until the corrected time has been behind latest
 
 	created time.Time    // the base for monotonic time
@@ -20,7 +20,7 @@ type Clock struct {
 	synced  atomic.Int64 // when CatchUp last ran, in nanoseconds since created
 }
 
-// A setback records the furthest that the corrected time has been behind one value of Latest.
+// A setback records how far the clock was set back: by is the most nanoseconds that it has been behind the period start latest.
 type setback struct{ latest, by int64 }
 
 // NewClock returns a clock that reads the time from a function: time.Now, or that of a test.
@@ -47,7 +47,7 @@ func (c *Clock) Correct(ahead time.Duration) {
 // machine's wall clock.
 func (c *Clock) Set(now time.Time) { c.setTime.Store(now.UnixNano() - int64(time.Since(c.created))) }
 
-// Rewind resets Latest to zero if it lies in the future.
+// Rewind forgets the start of the latest quota period (see Latest) if that lies in the future.
 func (c *Clock) Rewind() {
 	if known := c.latest.Load(); known > c.UnixNano() {
 		c.latest.CompareAndSwap(known, 0)
@@ -71,12 +71,12 @@ func (c *Clock) Observe(latest int64) {
 	}
 }
 
-// MaxLag is the furthest that the corrected time may be behind Latest while quotas still treat Latest as the current
-// time. If it is further behind, Latest is taken to have come from a wrong clock.
+// MaxLag is how far the clock may be behind the start of the latest quota period (see Latest) while quotas stay in that
+// period. If it is further behind, that start is taken to have come from a wrong clock.
 const MaxLag = 24 * time.Hour
 
-// Forget resets Latest to zero if it is more than MaxLag in the future, and reports whether it did so. It also records
-// how far the time has gone back, which In needs.
+// Forget clears the start of the latest quota period if that is more than MaxLag in the future, and reports whether it did. It
+// also records how far the clock is behind that start, by which [Clock.In] decides whether quotas stay in the period.
 func (c *Clock) Forget() bool {
 	known := c.latest.Load()
 	back := known - c.UnixNano()
@@ -86,7 +86,7 @@ func (c *Clock) Forget() bool {
 	return back > int64(MaxLag) && c.latest.CompareAndSwap(known, 0)
 }
 
-// fallenBehind returns the furthest that Forget has seen the corrected time behind this value of Latest.
+// fallenBehind returns the most nanoseconds by which Forget has seen the clock behind the period start latest.
 func (c *Clock) fallenBehind(latest int64) int64 {
 	if s := c.setback.Load(); s != nil && s.latest == latest {
 		return s.by
@@ -112,8 +112,8 @@ func (c *Clock) UnixNano() int64 {
 	return c.wall().UnixNano() - c.ahead.Load()
 }
 
-// Steady returns the time by which tombstones expire, in Unix nanoseconds. If the wall clock jumps forward, Steady
-// follows only gradually, since the stale copies that a tombstone guards against expire by monotonic clocks.
+// Steady returns the time by which records of refunds, resets and releases (tombstones) expire, in Unix nanoseconds. It follows a
+// forward jump of the wall clock only gradually: a record must outlive stale copies of its bucket, which age by monotonic clocks.
 func (c *Clock) Steady() int64 {
 	return min(c.UnixNano(), c.origin.Load()+int64(time.Since(c.created)))
 }
@@ -148,7 +148,7 @@ type Moment struct {
 	Start *time.Time // when the store was made
 }
 
-// UnixNano returns what Clock showed at the time Mono. The process may have been interrupted since then.
+// UnixNano returns what Clock showed at the time Mono. It subtracts the time since then, in case the process has stalled.
 func (m Moment) UnixNano() int64 {
 	wall := m.Clock.UnixNano()
 	return wall - (int64(time.Since(*m.Start)) - m.Mono)
