@@ -13,7 +13,8 @@ type credit struct {
 	seen int64 // the other writers' usage that was already known, which the credit does not cancel
 }
 
-// others returns the usage of the other writers that already existed when the given share got its credit.
+// others returns the usage that the credit (excess refund) of a counter could cancel: that of the other writers that
+// began before the refund.
 func (g *Ledger) others(of *share) (units int64) {
 	for i := range g.shares {
 		if s := &g.shares[i]; s != of && s.writer.began() < of.credit.refunded {
@@ -23,7 +24,7 @@ func (g *Ledger) others(of *share) (units int64) {
 	return units
 }
 
-// redeemed returns how much of the other writers' usage the credit of a share cancels.
+// redeemed returns how much of the other writers' usage is cancelled by the credit (excess refund) of the counter s.
 func (g *Ledger) redeemed(s *share) int64 {
 	if s.credit.refunded <= g.ResetAt {
 		return 0
@@ -47,7 +48,7 @@ func (g *Ledger) addCredit(s *share, units, at int64) {
 	s.credit.seen = Add(g.others(s), -redeemed)
 }
 
-// lastCredit returns the time of the latest credit, or 0.
+// lastCredit returns the time of the latest refund that exceeded the bucket's usage, or 0.
 func (g *Ledger) lastCredit() (at int64) {
 	for i := range g.shares {
 		at = max(at, g.shares[i].credit.refunded)
@@ -55,7 +56,7 @@ func (g *Ledger) lastCredit() (at int64) {
 	return at
 }
 
-// hasUnusedCredit reports whether a credit from before the given time could still cancel usage.
+// hasUnusedCredit reports whether an excess refund from before the given time could still cancel usage that arrives later.
 func (g *Ledger) hasUnusedCredit(before int64) bool {
 	for i := range g.shares {
 		s := &g.shares[i]
@@ -67,8 +68,8 @@ func (g *Ledger) hasUnusedCredit(before int64) bool {
 	return false
 }
 
-// maxCreditShift is how much later an unused credit may be dated when it passes to another writer. Without a bound, an
-// old refund of tokens that were never taken would pay for the owed usage of a later failure.
+// An unused credit (excess refund) that passes to another writer gets the timestamp of the latest credit. maxCreditShift bounds
+// how far that may move it. Otherwise an old refund of tokens that were never taken would cancel usage from a later outage.
 const maxCreditShift = int64(time.Minute)
 
 // take records that w has taken units, which have brought the bucket's usage to deficit. Unused credits (refunds that
@@ -86,8 +87,8 @@ func (g *Ledger) take(w Writer, units, deficit, at int64) {
 	}
 }
 
-// raise increases the share of w until Sum reaches deficit. After a merge, an unused credit could otherwise cancel new
-// takes. Credits make Sum non-linear, so raise finds the amount by binary search.
+// raise increases the counter of w until Sum reaches deficit. After a merge, an unused credit (excess refund) could
+// otherwise cancel new takes. Credits make Sum non-linear, so raise finds the amount by binary search.
 func (g *Ledger) raise(w Writer, deficit int64) {
 	if g.Sum() >= deficit {
 		return
@@ -105,9 +106,9 @@ func (g *Ledger) raise(w Writer, deficit int64) {
 	*spent = high
 }
 
-// Refund lowers the share of w by units, so that Sum equals deficit, the bucket's usage after the refund. If a credit
-// already cancels those units, lowering them would only free that credit. The refund then goes to an alias of w that is
-// too new for any credit.
+// Refund lowers the counter of w by units, so that Sum equals deficit, the bucket's usage after the refund. If an
+// earlier excess refund (a credit) already cancels those units, lowering them would not lower Sum. The refund is then
+// recorded under a second id of w that starts after all credits, so that none applies to it.
 func (g *Ledger) Refund(w Writer, units, deficit, now int64) {
 	g.Write(w, -units, now)
 	if g.Sum() <= deficit {
@@ -117,8 +118,8 @@ func (g *Ledger) Refund(w Writer, units, deficit, now int64) {
 	g.Write(w.Since(g.lastCredit()), -units, now)
 }
 
-// Redeem applies unused credits to a late charge that w has just written, because its refund has arrived first. It
-// uses only credits recorded after the given time, and returns the units refunded, which do not exceed most.
+// Redeem cancels a late charge that w has just recorded, using credits: refunds that arrived before their charges. It
+// uses only credits recorded after the given time, and returns the units cancelled, which do not exceed most.
 func (g *Ledger) Redeem(w Writer, most, after, now int64) int64 {
 	if most <= 0 { // for example, when a refund is retried
 		return 0
@@ -133,8 +134,8 @@ func (g *Ledger) Redeem(w Writer, most, after, now int64) int64 {
 			s.credit.tally = tally{s.credit.refunded + 1, s.credit.units - units}
 			g.Write(w, -units, now)
 		case w.began() >= s.credit.refunded:
-			// Only its own writer may change a credit, or both sides of a network partition could use it up. So move
-			// the units to an alias of w that is old enough for the credit to cancel them.
+			// This credit is another writer's. Changing it here would let both sides of a network partition use it up. A credit
+			// cancels usage of writers that began before it, so move the charge to a second id of w that is that old.
 			earlier := w.alias(s.writer)
 			g.Write(w, -units, now)
 			g.Write(earlier, units, now)

@@ -49,13 +49,13 @@ func (g *Ledger) Encode() Text {
 	return Text(b)
 }
 
-// Head returns the number of shares, ResetAt and KeepUntil, without decoding the rest.
+// Head returns the number of usage counters, Ledger.ResetAt and Ledger.KeepUntil, without decoding the rest.
 func (s Text) Head() (shares, reset, keep int64) {
 	r := Reader{Rest: s}
 	return r.head()
 }
 
-// SharesBefore counts the shares of the writers that began before w, without allocating.
+// SharesBefore returns the number of usage counters whose writers began before w, without allocating.
 func (s Text) SharesBefore(w Writer) (n int) {
 	const otherFields = 8
 	r := Reader{Rest: s}
@@ -68,7 +68,7 @@ func (s Text) SharesBefore(w Writer) (n int) {
 	return n
 }
 
-// HasCredit reports whether a share has a credit from after the last reset, without allocating.
+// HasCredit reports whether the ledger has an excess refund (a credit) from after the last reset, without allocating.
 func (s Text) HasCredit() bool {
 	r := Reader{Rest: s}
 	shares, reset, _ := r.head()

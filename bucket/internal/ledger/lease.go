@@ -20,8 +20,8 @@ type LeaseID [16]byte
 type Lease struct {
 	ID    LeaseID
 	Until int64 // expiry on the monotonic clock; for a released lease, the Unix time until which it stays listed
-	// Writer and Stamp identify the last acquire or renewal: see lease_join.go. Both are 0 for leases from older
-	// releases.
+	// Writer and Stamp are the owner id and the timestamp of the last acquire or renewal, for merges: see lease_join.go.
+	// Both are 0 for leases from older versions of Tokenring.
 	Writer Writer
 	Stamp  int64
 }
@@ -100,7 +100,7 @@ func (s LeaseText) Decode(now int64) Leases {
 		var id LeaseID
 		copy(id[:], s)
 		left := binary.BigEndian.Uint64([]byte(s[len(id):leaseBytes]))
-		ends[id] = now + int64(min(left, uint64(calendar.MaxPeriod))) // so that the sum stays in range
+		ends[id] = now + int64(min(left, uint64(calendar.MaxPeriod))) // capped, so that the addition cannot overflow
 	}
 	return LeasesOf(ends)
 }

@@ -67,8 +67,8 @@ func (g *Ledger) survivors(others Leases) Leases {
 	})
 }
 
-// joinLeases merges the leases of another ledger into g. It must run before the shares are merged, since they record
-// which stamps each side has seen.
+// joinLeases merges the leases of another ledger into g. It must run before g.shares is merged: the timestamps there
+// tell whether a side that lacks a lease has released it or has never seen it.
 func (g *Ledger) joinLeases(other *Ledger) {
 	if len(g.Held)+len(other.Held)+len(other.Released) == 0 {
 		return

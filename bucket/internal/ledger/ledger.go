@@ -22,7 +22,7 @@ const MaxDeficit = 1 << 62
 // full cluster restart after which it is used.
 const MaxShares = 32
 
-// A Ledger says which writer has used how much of a bucket. All of its times are Unix nanoseconds.
+// A Ledger says how much of a bucket was used under each Writer (owner id). All of its times are Unix nanoseconds.
 type Ledger struct {
 	shares    []share // sorted by writer; only the first can be an aggregate of several writers
 	ResetAt   int64   // time of the last reset, or 0
@@ -64,8 +64,8 @@ func Add(a, b int64) int64 {
 	return max(a+b, -MaxDeficit)
 }
 
-// value returns how many units of a share count as usage. A share that was last written before the last reset counts as
-// zero, even if the copy that was reset never had it.
+// value returns how many units of a counter count as usage. A counter that was last written before the last reset counts
+// as zero, even if the reset happened on a copy of the bucket that lacked this counter.
 func (g *Ledger) value(s *share) int64 {
 	if s.last <= g.ResetAt {
 		return 0
@@ -85,7 +85,7 @@ func (g *Ledger) find(w Writer) (int, bool) {
 	return slices.BinarySearchFunc(g.shares, w, func(s share, w Writer) int { return cmp.Compare(s.writer, w) })
 }
 
-// aggregateWriter returns the writer of the aggregate share, which sums up the oldest writers, or 0 if there is none.
+// aggregateWriter returns the id of the counter into which the oldest writers' usage was summed, or 0 if there is none.
 func (g *Ledger) aggregateWriter() Writer {
 	if len(g.shares) > 0 && g.shares[0].writer.isAggregate() {
 		return g.shares[0].writer
@@ -93,8 +93,8 @@ func (g *Ledger) aggregateWriter() Writer {
 	return 0
 }
 
-// shareOf returns the share of a writer, and adds it if it is missing. A writer that the aggregate share covers gets
-// that share.
+// shareOf returns the usage counter of a writer, and adds it if it is missing. A writer whose usage was summed into the
+// aggregate counter gets that counter.
 func (g *Ledger) shareOf(w Writer) *share {
 	i, found := g.find(max(w, g.aggregateWriter()))
 	if !found {
@@ -103,7 +103,7 @@ func (g *Ledger) shareOf(w Writer) *share {
 	return &g.shares[i]
 }
 
-// Write adds units to the share of a writer; negative units are a refund. at is the time of the write, or 0 if unknown.
+// Write adds units to a writer's usage counter; negative units are a refund. at is the time of the write, or 0 if unknown.
 func (g *Ledger) Write(w Writer, units, at int64) {
 	s := g.shareOf(w)
 	if s.last <= g.ResetAt {
@@ -116,9 +116,9 @@ func (g *Ledger) Write(w Writer, units, at int64) {
 	}
 }
 
-// Reach adjusts the shares so that they add up to deficit, the bucket's current usage. An increase is recorded as usage
-// of the writer w at the given time. A decrease is the refill of a rate. Every copy subtracts that from the oldest
-// writer first, so once both have refilled, no share of an old copy is larger than that of a newer one.
+// Reach adjusts the usage counters so that they add up to deficit, the bucket's current usage. An increase is recorded
+// for the writer w at the given time. A decrease is the refill of a rate, and comes off the oldest counter first. All
+// copies of the bucket refill in that order, so a stale copy never has a larger counter that would win a merge.
 func (g *Ledger) Reach(deficit int64, w Writer, at int64) {
 	excess := Add(g.Sum(), -deficit)
 	if excess < 0 && deficit > 0 {
@@ -131,9 +131,9 @@ func (g *Ledger) Reach(deficit int64, w Writer, at int64) {
 	}
 }
 
-// Revoke records a refund to a rate that refills. It subtracts the units from the share of w, and the rest from the
-// other shares, newest first. It makes no share negative, since that would stop the other shares from refilling in a
-// copy whose bucket is full.
+// Revoke records a refund to a rate that refills. It subtracts the units from the counter of w, and the rest from the
+// other counters, newest first. It makes none negative: the bucket could then be full while other counters are above
+// zero, and refill would stop lowering those.
 func (g *Ledger) Revoke(w Writer, units, now int64) {
 	from := func(s *share) {
 		if part := min(units, g.value(s)); part > 0 {
@@ -164,9 +164,9 @@ func (g *Ledger) Expire() {
 	g.ResetAt, g.KeepUntil = 0, 0
 }
 
-// fold replaces the shares of all writers up to aggregate with one aggregate share. It reports whether any of them
-// belonged to a single writer. If dated is true, the new share gets the time of their last refund, so that in a merge
-// it wins against a larger share from before that refund.
+// fold sums the usage counters of all writers up to the id aggregate into one. It reports whether any of them was not
+// already such a sum. If dated is true, the sum gets the time of their last refund, so that in a merge it wins against a
+// larger value from before that refund.
 func (g *Ledger) fold(aggregate Writer, dated bool) (hadSingleWriter bool) {
 	n, folded := g.find(aggregate)
 	if n == 0 || folded {
@@ -185,9 +185,9 @@ func (g *Ledger) fold(aggregate Writer, dated bool) (hadSingleWriter bool) {
 	return hadSingleWriter
 }
 
-// Compact replaces the shares of the writers that began before w with one aggregate share, except for the newest spare
-// of them. The aggregate is marked as if refunded now, so that in a merge it wins against the same writers in any older
-// copy. Compact reports whether it has shortened the ledger.
+// Compact sums the usage counters of the writers that began before w into one. Spare is how many of the newest stay
+// separate. The sum gets now as its refund time, since the later refund wins a merge against older copies of those
+// counters. Compact reports whether it has shortened the ledger.
 func (g *Ledger) Compact(w Writer, spare int, now int64) bool {
 	n, _ := g.find(w &^ TagMask)
 	n -= spare
@@ -199,7 +199,7 @@ func (g *Ledger) Compact(w Writer, spare int, now int64) bool {
 	return true
 }
 
-// Extract moves the shares of the writers that began in the interval [from, to) into a new ledger.
+// Extract moves the usage counters of the writers that began in the interval [from, to) into a new ledger.
 func (g *Ledger) Extract(from, to int64) (part Ledger) {
 	i, _ := g.find(Writer(from))
 	j, _ := g.find(Writer(to))
@@ -208,30 +208,30 @@ func (g *Ledger) Extract(from, to int64) (part Ledger) {
 	return part
 }
 
-// IsEmpty reports whether the ledger has no share.
+// IsEmpty reports whether the ledger has no usage counter.
 func (g *Ledger) IsEmpty() bool { return len(g.shares) == 0 }
 
-// Bound enforces MaxShares, by replacing the oldest shares with one aggregate share.
+// Bound keeps the number of usage counters within MaxShares, by summing the oldest into one.
 func (g *Ledger) Bound() {
 	if over := len(g.shares) - MaxShares; over > 0 {
 		g.fold(g.shares[over].writer|TagMask, true)
 	}
 }
 
-// datedAt reports whether the ledger has an aggregate share with exactly this writer, and that share records a refund.
+// datedAt reports whether the ledger has a sum of old counters under exactly this id, and that sum has a refund time.
 func (g *Ledger) datedAt(aggregate Writer) bool {
 	return aggregate != 0 && g.aggregateWriter() == aggregate && g.shares[0].refunded()
 }
 
-// Join merges another ledger of the same limit into g, and may modify the shares of other. exact is false if single
-// writers had to be compared with an aggregate share, so that their overlap was unknown. The amount with the later
+// Join merges another ledger of the same limit into g, and may modify the counters of other. exact is false if one side
+// has summed up counters that the other still has separately, so that their overlap is unknown. The total with the later
 // refund then counts, or else the larger one.
 func (g *Ledger) Join(other Ledger) (exact bool) {
 	g.ResetAt, g.KeepUntil = max(g.ResetAt, other.ResetAt), max(g.KeepUntil, other.KeepUntil)
 	other.ResetAt = g.ResetAt
 	g.joinLeases(&other)
 	aggregate := max(g.aggregateWriter(), other.aggregateWriter())
-	// dated is false for usage from an older release, for which the larger amount always counts.
+	// dated says that refund times decide between the two sums. Usage from an older release has none, so the larger sum wins.
 	dated := g.datedAt(aggregate) || other.datedAt(aggregate)
 	mine, theirs := g.fold(aggregate, dated), other.fold(aggregate, dated)
 	for _, o := range other.shares {
@@ -242,7 +242,7 @@ func (g *Ledger) Join(other Ledger) (exact bool) {
 		if s.credit.later(o.credit.tally) != s.credit.tally {
 			s.credit = o.credit
 		}
-		// If writers kept writing after their shares were aggregated elsewhere, their later and larger sum wins.
+		// An owner may have kept counting after another node summed up its counter. The sum that is both later and larger wins.
 		laterIsLarger := cmp.Compare(o.last, s.last)*cmp.Compare(o.spent.units, s.spent.units) > 0
 		if o.writer.isAggregate() && laterIsLarger {
 			o.spent = tally{max(o.spent.refunded, s.spent.refunded), max(o.spent.units, s.spent.units)}
@@ -254,7 +254,7 @@ func (g *Ledger) Join(other Ledger) (exact bool) {
 	return !mine && !theirs
 }
 
-// Scale converts all amounts to other units. convert is called only with amounts of zero or more. Credits are dropped.
+// Scale converts all amounts to other units, and drops excess refunds (credits). convert is never called with a negative amount.
 func (g *Ledger) Scale(convert func(units int64) int64) {
 	for i := range g.shares {
 		g.shares[i].credit = credit{}
@@ -269,19 +269,19 @@ func (g *Ledger) OnlyTakesOf(w Writer) bool {
 	return g.ResetAt == 0 && !slices.ContainsFunc(g.shares, func(s share) bool { return s.writer != w || s.refunded() })
 }
 
-// Include adds an empty share for a writer, unless the ledger is full.
+// Include adds an empty usage counter for w if it has none, unless the ledger already has MaxShares counters.
 func (g *Ledger) Include(w Writer) {
 	if len(g.shares) < MaxShares {
 		g.shareOf(w)
 	}
 }
 
-// DropUnused drops the shares that record nothing, except that of one writer.
+// DropUnused drops the usage counters that record nothing, but keeps that of the writer except.
 func (g *Ledger) DropUnused(except Writer) {
 	g.shares = slices.DeleteFunc(g.shares, func(s share) bool { return s.spent.units == 0 && !s.refunded() && s.writer != except })
 }
 
-// DropBefore drops the shares that were last written before a time.
+// DropBefore drops the usage counters that were last written before the time t.
 func (g *Ledger) DropBefore(t int64) {
 	g.shares = slices.DeleteFunc(g.shares, func(s share) bool { return s.last < t })
 }
@@ -294,5 +294,5 @@ func (g *Ledger) LastWrite(w Writer) int64 {
 	return 0
 }
 
-// SetLastWrite sets the time of a writer's last write, and adds its share if that is missing.
+// SetLastWrite sets the time of a writer's last write, and adds its usage counter if that is missing.
 func (g *Ledger) SetLastWrite(w Writer, t int64) { g.shareOf(w).last = t }

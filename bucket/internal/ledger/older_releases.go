@@ -2,10 +2,9 @@ package ledger
 
 import "time"
 
-// This file supports buckets and owners from older releases, which do not record writers.
+// This file supports buckets and owners from older releases, which do not record which owner has counted which usage.
 
-// Upgraded is a flag in a writer's tag. It marks a writer that has received its partition from an owner of an older
-// release.
+// Upgraded is a flag in the low bits of a Writer. It is set if the partition was handed over by a node that runs an older release.
 const Upgraded Writer = 1 << 22
 
 // WritersUntil returns an aggregate writer, which stands for all writers that began until t. It labels usage of unknown

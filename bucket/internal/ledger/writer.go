@@ -16,11 +16,11 @@ const (
 
 func (w Writer) isAggregate() bool { return w&TagMask == TagMask }
 
-// began returns the Unix time of the claim in nanoseconds, rounded down by up to 17 ms.
+// began returns the start time that the id encodes, in Unix nanoseconds, rounded down by up to 17 ms.
 func (w Writer) began() int64 { return int64(w &^ TagMask) }
 
-// Since returns the writer that w uses in a quota period that begins at t. If w began earlier, that is an alias of w
-// that begins with the period. So any copy can tell from a share's writer whether its usage is from before or after t.
+// Since returns the id under which w counts usage in a quota period that begins at t. If w began earlier, that is a
+// second id (an alias) that begins with the period. So a counter's id shows whether its usage is from before or after t.
 func (w Writer) Since(t int64) Writer {
 	if w == 0 || w.began() >= t {
 		return w
@@ -28,9 +28,9 @@ func (w Writer) Since(t int64) Writer {
 	return w.alias(Writer(t) + TagMask)
 }
 
-// alias derives a writer that only w writes under, and that has the same start time as the given one.
+// alias derives a second id for the owner w, which no other owner uses. It takes its start time from the argument.
 func (w Writer) alias(with Writer) Writer {
-	const golden = 0x9e3779b97f4a7c15 // a multiplicative hash, since the writers of one node have the same tag
+	const golden = 0x9e3779b97f4a7c15 // hashes all of w, since the ids of one node have the same low bits
 	return with&^TagMask | w*golden>>42&RandomBits
 }
 
