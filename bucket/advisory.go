@@ -31,7 +31,9 @@ func (s *Store) takeAdvisory(t *Take) (o Outcome) {
 		AnchorDay: t.AnchorDay, Tier: t.Tier, DryCost: t.DryCost, MaxWait: t.MaxWait,
 	}
 	if cell.Locked(now) {
-		dryRun.MaxWait = 0 // a replica cannot reserve a start after a pause, and the failure policy would start earlier
+		// A replica cannot reserve tokens for after a pause, so it denies the check. Otherwise the failure policy, which
+		// decides when the owner does not respond, would let the caller start during the pause.
+		dryRun.MaxWait = 0
 	}
 	r, _ := cell.Apply(dryRun.request(), now)
 	o.Decision = Decision(r.Decision)
@@ -59,7 +61,7 @@ func inDebt(cell *algo.Cell, dryRun Take, now calendar.Moment) bool {
 type recentChanges [8]recentChange
 
 type recentChange struct {
-	name string // of the limit, since colocated buckets of one key have the same hash
+	name string // name of the limit; one key can have buckets of several limits here, all with the same hash
 	hash uint32 // hash of the bucket's key
 	used bool
 	at   int64 // time of the change, on the monotonic clock

@@ -71,7 +71,8 @@ func (s *Store) billedLoad() (all, billed float64) {
 // admitBilled reserves room for a new bucket whose usage is kept for invoices (Billing.Keep), and reports whether there
 // is any. The caller holds no lock.
 func (s *Store) admitBilled(t *Take, hash uint32) bool {
-	s.borrowed.Store(min(s.borrowed.Load(), max(s.keys.Load()-s.maxKeys, 0))) // expiry or a handover may have made room
+	// Lower the count of keys admitted above MaxKeys, in case expiry or a handover has removed buckets since.
+	s.borrowed.Store(min(s.borrowed.Load(), max(s.keys.Load()-s.maxKeys, 0)))
 	load, billed := s.billedLoad()
 	othersSmall := billed > 0.8 // limits that are not invoiced have at most their guaranteed fifth of the store
 	if othersSmall {
@@ -88,7 +89,7 @@ func (s *Store) admitBilled(t *Take, hash uint32) bool {
 		s.borrowed.Add(1)
 	case !othersSmall && s.evictForBilled(t):
 	case s.refusedKeys.isRepeatCaller(hash, t, 10*(load-1)):
-	case t.Op() == OpPause: // it has no usage that a report would lack
+	case t.Op() == OpPause: // a refused pause has no usage, so no gap is recorded for usage reports
 		return false
 	default:
 		now := s.clock.UnixNano()
@@ -166,13 +167,13 @@ func (s *Store) AllowCompaction(spare int) (last int64) {
 	return s.lastCompaction.Load()
 }
 
-// compactionDelay is how long after a failover the usage counters of a partition's former owners are not summed up,
-// since the last call of AllowCompaction may not reflect the failure yet.
+// compactionDelay is how long the sweep waits after a failover before it sums the usage counters of former owners into
+// one. Until then, the permission from AllowCompaction may predate the failure, and other nodes may have unmerged usage.
 const compactionDelay = 5 * time.Second
 
-// compact sums up the usage counters of former owners in the bucket at position i, and keeps the newest spare ones
-// apart. It reports whether there are still many. That happens if merges have added counters that are newer than the
-// owner's own.
+// compact sums the usage counters of former owners into one, in the bucket at position i. Spare is how many of the
+// newest stay separate. It reports whether many counters remain, which happens if merges have added some that are newer
+// than the current owner's.
 func (s *Store) compact(sh *shard, i, spare int, now calendar.Moment) (long bool) {
 	sh.transform(i, now, func(b *entry, now calendar.Moment) algo.Change {
 		c := b.Compact(sh.writer, spare, now)

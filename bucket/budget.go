@@ -14,8 +14,8 @@ type budget struct {
 	owned, replicas, stashed atomic.Int64
 	spare                    atomic.Int64          // the part of stashed that is only a backup, and need not be sent to an owner
 	stash                    atomic.Pointer[Store] // the store that NewStash returned last
-	replicated               atomic.Bool           // see ExpectReplicas
-	surplus                  atomic.Bool           // see ExpectSurplus
+	replicated               atomic.Bool           // set if new keys must leave room for replicas: see ExpectReplicas
+	surplus                  atomic.Bool           // set if excess replicas must not evict owned buckets: see ExpectSurplus
 	billed                   billedTotals          // totals of the owned buckets that are kept for invoices
 }
 
@@ -86,8 +86,8 @@ func (m *budget) hasStashRoom() bool {
 	return most == 0 || (m.hasSpare(m.needed()) && undelivered < most/5)
 }
 
-// backlog returns how many bytes of unsent changes one queue may hold, if the allowance for a replica's node is divided
-// among this number of queues.
+// backlog returns how many bytes one queue of unsent changes for a replica may hold. Parts is the number of such queues,
+// which share an eighth of MaxBytes.
 func (m *budget) backlog(parts int) int64 {
 	if m.max.Load() == 0 {
 		return math.MaxInt64
@@ -99,8 +99,8 @@ func (m *budget) backlog(parts int) int64 {
 type shardAccount struct {
 	store *Store
 	footprint
-	// marked has two meanings. On a replica: eviction has dropped usage since its last full transfer began. In a stash
-	// (buckets set aside for merging): the partition has yet to be sent to its owner.
+	// On a replica, marked is set if eviction has dropped usage since the last full transfer began, so the replica is incomplete.
+	// In a stash (buckets set aside for merging), it is set if the partition has yet to be sent to its owner.
 	marked   bool
 	diverged bool           // the buckets set aside here have usage that no other node has: see KeepsUsage
 	recent   *recentChanges // on a replica: the last changes, for Outcome.Unchanged; nil until the first

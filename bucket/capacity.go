@@ -128,7 +128,8 @@ func (s *Store) BudgetUsed() float64 {
 func (s *Store) setMarked(partition int, is bool) {
 	word, bit := &s.marked[partition/64], uint64(1)<<(partition%64)
 	a := s.shards[partition].account
-	if a.marked && s.parent == nil && s.shards[partition].role == roleOwner { // an incomplete replica becomes the owner
+	// An incomplete replica has become the owner, so usage reports must show that evicted usage is missing.
+	if a.marked && s.parent == nil && s.shards[partition].role == roleOwner {
 		s.losses.addOmission(Omission{Reason: "evicted", To: s.clock.UnixNano()})
 	}
 	switch {

@@ -13,7 +13,7 @@ func (b *sampled) leftByFlood() bool {
 	return b.flags&flagDisplacing != 0 && b.rank < rankProbationExhausted
 }
 
-// A chooser fills the pool of victims for owned partitions from one sample. Its user holds the pool's lock.
+// A chooser fills the pool of buckets to evict from owned partitions, from one sample. The caller holds the pool's lock.
 type chooser struct {
 	*victimPool
 	store    *Store
@@ -36,11 +36,13 @@ func (v *victimPool) choose(s *Store, r role, req evictionRequest) {
 		v.fill(v.sample, most, anyBucket)
 		return
 	}
-	s.borrowed.Store(min(s.borrowed.Load(), max(s.keys.Load()-s.keyBound(), 0))) // expiry or a handover may have made room
+	// Lower the count of keys admitted above the bound, in case expiry or a handover has removed buckets since.
+	s.borrowed.Store(min(s.borrowed.Load(), max(s.keys.Load()-s.keyBound(), 0)))
 	c := chooser{v, s, most, s.overloaded()}
 	free := countIf(v.sample, c.free)
 	s.hasFreeBuckets.Store(free > len(v.sample)/10)
-	worthASample := max(min(int(s.keys.Load()/sampleSize), poolShare), 1) // fewer victims per sample would need too many samples
+	// Evict only buckets without usage if the sample has at least this many. With fewer, the store would resample too often.
+	worthASample := max(min(int(s.keys.Load()/sampleSize), poolShare), 1)
 	if free >= worthASample {
 		v.fill(v.sample, free, c.free)
 		return
@@ -114,9 +116,9 @@ func (c chooser) chooseUsed(req evictionRequest) {
 	}
 }
 
-// pickFromDominant picks barely used buckets of the limit that has filled the store, if there is one. Those created
-// while the store was nearly full go last, because later samples recognize that limit by them, even after another limit
-// has been getting most new keys.
+// pickFromDominant picks barely used buckets of the limit that has filled the store, if there is one. Its buckets that
+// were created in a nearly full store are evicted last: they are the evidence from which later samples tell that this
+// limit has filled the store.
 func (c chooser) pickFromDominant(dominant *classShare) bool {
 	if dominant == nil {
 		return false
@@ -172,12 +174,12 @@ func (c chooser) pickFromPayers(p payers) bool {
 	return true
 }
 
-// pickSurplus shrinks a store that is above its bounds and is being flooded with new keys: it picks buckets of the
-// flooded limit, which are then evicted two at a time. Transfers do not carry the flags that identify a flood's
-// buckets, so without this each restart would add the keys that the flood has created since the last one.
+// pickSurplus shrinks a store that is above its bounds and is being flooded with new keys. It picks buckets of the
+// flooded limit, and each new key then evicts two of them. Otherwise the store would grow with each restart, since
+// transferred buckets lose the flags that identify them as part of a flood.
 //
-// Buckets that are more than barely used go only at twice the bound. One failover can double a store, so locked-out
-// keys go only at three times the bound.
+// Buckets that are more than barely used are picked only if the store is at twice its bound. One failover can double a
+// store, so locked-out keys are picked only at three times the bound.
 func (c chooser) pickSurplus(g *growth) bool {
 	s, all := c.store, c.sample
 	if len(g.top) == 0 {
@@ -193,9 +195,8 @@ func (c chooser) pickSurplus(g *growth) bool {
 	}
 	doubled := s.keys.Load() > 2*s.maxKeys || s.budget.reached(200)
 	tripled := s.keys.Load() > 3*s.maxKeys || s.budget.reached(300)
-	// The flooded limit's newest buckets, created while the store was nearly full, may fill a tenth of the bound. Above
-	// that tenth they are the victims, or merges that bring evicted buckets back would keep adding to them. Within it,
-	// the limit's older buckets are.
+	// Evict the flooded limit's newest buckets (those created in a nearly full store) if they exceed a tenth of the bound for
+	// keys. Otherwise evict its older buckets. Without that cap the newest would pile up, since merges bring evicted buckets back.
 	sampledNewest := countIf(all, func(b *sampled) bool { return g.leads(b) && b.onProbation() })
 	newest := int64(sampledNewest) * s.keys.Load() / int64(max(len(all), 1))
 	evictsNewest := newest > tenth

@@ -8,9 +8,9 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/algo"
 )
 
-// A class identifies a limit for the purposes of eviction. It includes the parameters, since all Envoy rules with one
-// time unit share a name, as do all keys of the Redis command CL.THROTTLE. As a result, a flood of new keys also spares
-// keys whose override has other parameters.
+// A class identifies a limit for eviction. The name is not enough, since all Envoy rules with one time unit share a
+// name, as do all keys of the Redis command CL.THROTTLE. So a class includes the parameters. As a side effect, a key
+// whose override has other parameters is in another class, and a flood of new keys under the same name spares it.
 type class struct {
 	name  string
 	limit Limit
@@ -20,7 +20,8 @@ type class struct {
 // Parts is the number of limits with equal name and parameters that eviction can distinguish: see Divide.
 const Parts = 15
 
-// Four bits of entry.flags cache the class.part of a bucket. They are 0 until eviction first needs it.
+// Four bits of entry.flags cache class.part: which of several limits with equal name and parameters the bucket belongs
+// to. They are 0 until eviction first needs that.
 const (
 	partShift = 2
 	partBits  = Parts << partShift

@@ -26,8 +26,8 @@ func (s *shard) apply(i int, t *Take, now calendar.Moment, o *Outcome) (grown in
 // building a Change for each check.
 var levelChange = algo.Change{Scope: algo.LevelChanged}
 
-// applyRequest is the general path of apply, for every kind of limit and operation. start is how long a take has to
-// wait at least.
+// applyRequest is the general path of apply, for every kind of limit and operation. start is the minimum wait that
+// another limit of the same check imposes on the caller, or 0.
 func (s *shard) applyRequest(i int, t *Take, start time.Duration, now calendar.Moment, o *Outcome) (grown int64) {
 	req := t.request()
 	req.Start = start

@@ -44,8 +44,8 @@ func (s *Store) mayBorrow() bool {
 	return s.elastic && s.borrowed.Load() < s.maxKeys/5 && s.budget.hasSpare(s.budget.owned.Load())
 }
 
-// reserveForNewKey reserves room for a new key of a limit, and evicts a bucket if necessary. It returns the flags of
-// the new bucket, and how many bytes it has freed.
+// reserveForNewKey reserves room for a new key of a limit, and evicts a bucket if necessary. It returns the eviction
+// flags for the new bucket, and how many bytes the eviction has freed.
 func (s *Store) reserveForNewKey(of *class, holdsRoom bool) (flags uint8, freed int64) {
 	flags = of.part << partShift
 	pays := false
@@ -127,8 +127,8 @@ func (s *Store) evictForGrowth(t *Take, bytes int64) {
 }
 
 // enforceBudget evicts until the store and its stash (buckets set aside for merging) fit into MaxBytes. Owned buckets
-// go last, since other nodes also have most of the rest. Replicas, which their owners can send again, go before a small
-// stash that still has to be sent to its owners. The caller holds no lock.
+// are evicted last, since most other buckets also exist on another node. Replicas, which their owners can send again,
+// are evicted before a small stash that still has to be sent to its owners. The caller holds no lock.
 func (s *Store) enforceBudget() {
 	for m := s.budget; m.exceeded(); {
 		main := cmp.Or(s.parent, s)
@@ -185,7 +185,9 @@ func (s *Store) evict(r role, req evictionRequest) eviction {
 		return eviction{result: staleVictim}
 	}
 	if s.parent != nil {
-		sh.writer = 0 // the bucket's usage counter restarts from zero, so it needs a new id: see Record
+		// If the key returns, its usage counter restarts from zero. A merge would take that for an outdated value of the
+		// old counter, so make Record count under a new id.
+		sh.writer = 0
 	}
 	e.bytes = sh.size(i)
 	lostUsage := s.recordEviction(int(victim.shard), b, now)
@@ -227,7 +229,7 @@ func (b *entry) usedSince(sample *sampled, now calendar.Moment) bool {
 func (s *Store) recordEviction(partition int, b *entry, now calendar.Moment) (lostUsage bool) {
 	sh := &s.shards[partition]
 	isStash := s.parent != nil
-	if isStash && s.elastic && !sh.account.diverged { // another node has the same usage
+	if isStash && s.elastic && !sh.account.diverged { // not a loss: this bucket is a backup of usage that another node has
 		s.parent.droppedSpares.Add(1)
 		return false
 	}

@@ -23,8 +23,8 @@ func (a *arrivals) add(c *class) {
 	a.count++
 }
 
-// minFamilySize is the number of similarly named limits, with one new key each, from which they count as a single
-// limit. That catches a flood that varies the parameters with each key.
+// If at least minFamilySize similarly named limits have one recent new key each, eviction treats them as a single limit.
+// That catches a flood of new keys in which each key comes with different parameters.
 const minFamilySize = 8
 
 // top returns the limits of the latest new keys, sorted by their number of new keys, the highest first.
@@ -61,9 +61,9 @@ type growingClass struct {
 type classShare struct {
 	class
 	weight, probation int64
-	// position is the limit's index in growth.top, or len(top) if it has no recent new keys. probationPosition is the
-	// same for its buckets created while the store was nearly full, which also count for the entry of all similarly
-	// named limits (see class.family).
+	// position is the limit's index in growth.top, the ranking by recent new keys, or len(top) if it has none.
+	// probationPosition replaces it for buckets created in a nearly full store. It is the lower of position and the
+	// index of the group of similarly named limits (see class.family).
 	position, probationPosition uint8
 }
 
@@ -133,9 +133,8 @@ func (g *growth) shareOf(c class) *classShare {
 // leads reports whether the bucket belongs to one of the limits that get most of the new keys.
 func (g *growth) leads(b *sampled) bool { return int(b.position) < g.leaders }
 
-// A sampleHistory carries conclusions from one eviction sample to the next. A limit's share of a sample is off by some
-// percent, so the thresholds keep well clear of the four fifths of the store that a flood of new keys must leave to
-// other limits.
+// A sampleHistory carries conclusions from one eviction sample to the next. A flood of new keys may take at most a fifth
+// of the store from other limits. The thresholds here are well below a fifth, since a sample is off by some percent.
 type sampleHistory struct {
 	// dominant is the limit that has filled the store. It is recognized by its many buckets that were created while the
 	// store was nearly full or, after a restart has lost that information, by its size.

@@ -94,7 +94,7 @@ type Steps struct {
 	All    []Step
 	Put    []State   // one bucket for each Step of kind Put, in order; its Deficit is in the Step
 	Leased []LeaseID // one lease for each Step of kind Leased, in order
-	Seq    uint64    // the owner's time up to which all changes are included: see Changes.Seq
+	Seq    uint64    // the batch includes all changes up to this time, on the owner's monotonic clock
 	Stamps []int64   // for merges, when each lease in Leased was written; empty from an older release
 }
 
@@ -223,7 +223,8 @@ func (s *shard) appendStep(i int, kind StepKind, deficit int64, l ledger.Lease, 
 			return
 		}
 	}
-	if len(p.steps) >= maxSteps || p.bytes > s.journal.store.budget.backlog(journalParts) { // p.put keeps evicted keys in memory
+	// The bytes are bounded too, since p.put keeps the keys of evicted buckets in memory.
+	if len(p.steps) >= maxSteps || p.bytes > s.journal.store.budget.backlog(journalParts) {
 		p.steps = append(p.steps, NewStep(int(s.partition), 0, Ended, 0))
 		p.ended = append(p.ended, int(s.partition))
 		s.stopJournal()

@@ -8,12 +8,14 @@ import (
 	"github.com/tokenring/tokenring/bucket/internal/ledger"
 )
 
-// Linked takes are decided in one step, under the lock of their partition and at one moment:
+// Linked takes are operations on several buckets that are applied all or not at all. They are decided in one step, under
+// the lock of their partition and with one reading of the clock:
 //
 //	dry run of each ─> all allow ─> apply all, with the longest of their waits
 //	                └> one denies ─> apply only the denied ones, which take nothing but may begin a lockout
 //
-// If one has to wait, the dry runs are repeated with that start, since a bucket may be unable to reserve so far ahead.
+// If one take has to wait for tokens, all must wait as long. The dry runs are then repeated with that wait, since a
+// bucket may be unable to reserve tokens so far ahead.
 //
 // A new bucket needs room, and eviction cannot run under the lock. So if the takes are allowed and a bucket is missing,
 // the store unlocks, reserves room, and starts again.
@@ -32,7 +34,7 @@ func LinkedPrefix(takes []Take) int {
 type linkedTake struct {
 	hash    uint32
 	at      int  // position of the bucket in the shard, or -1; valid while the shard is locked
-	hasRoom bool // room is reserved, and not used yet
+	hasRoom bool // room for a new bucket is reserved, and the bucket is not inserted yet
 	room    room
 	created bool  // the bucket is new
 	grown   int64 // bytes that the take has added to the store
@@ -42,10 +44,10 @@ type linkedTake struct {
 // a dry run without Take.Shadow is denied, nothing is taken from any bucket: see Outcome.Withheld. If there is an error,
 // all outcomes have it.
 //
-// Takes of rates that reserve tokens all get the same Wait, and each bucket is charged as of that start. The wait is at
-// most the shortest of their MaxWait.
+// If rate limits reserve future tokens, all their takes get the same Wait, and each bucket is charged as of the end of
+// that wait. The wait is at most the shortest of their MaxWait.
 func (s *Store) TakeAll(takes []Take, outs []Outcome) {
-	var space [16]linkedTake // as many as nodes link
+	var space [16]linkedTake // avoids an allocation: a node links at most 16 takes
 	all := space[:0]
 	for i := range takes {
 		all = append(all, linkedTake{hash: s.hash(takes[i].Key)})
@@ -124,8 +126,8 @@ func (s *Store) tryTakeAll(takes []Take, outs []Outcome, all []linkedTake) (done
 	return true
 }
 
-// dryRunAll gives each enforced take the outcome of its dry run, in which it waits at least for the time start. It
-// returns the longest wait, and whether all are allowed. The caller holds the lock.
+// dryRunAll does a dry run of each take whose denial would stop the others, and stores the results in outs. start is the
+// minimum wait of each. It returns the longest wait, and whether all are allowed. The caller holds the lock.
 func (s *shard) dryRunAll(
 	takes []Take, outs []Outcome, all []linkedTake, start time.Duration, now calendar.Moment,
 ) (wait time.Duration, allowed bool) {
@@ -137,7 +139,8 @@ func (s *shard) dryRunAll(
 			continue
 		}
 		l.grown += s.decideLinked(l.at, t.asDryRun(maxWait), start, now, o)
-		if t.Op() == OpAcquire && t.Op().Fits(t.Limit) && l.at >= 0 { // a dry run has no lease, but the acquire may be a repeat
+		// The dry run ignores the lease id. A retried acquire is allowed if its lease is active, and denied if it was released.
+		if t.Op() == OpAcquire && t.Op().Fits(t.Limit) && l.at >= 0 {
 			switch active, released := s.entries[l.at].HasLease(ledger.LeaseID(t.Lease), now); {
 			case active:
 				o.Allowed, o.RetryAfter = true, 0
@@ -151,10 +154,11 @@ func (s *shard) dryRunAll(
 	return wait, allowed
 }
 
-// canVeto reports whether a denial of the take stops the takes that it is linked with. A charge is counted in any case.
+// canVeto reports whether a denial of the take stops the takes that it is linked with. A charge stops none, since its
+// tokens are counted even if it is denied.
 func (t *Take) canVeto() bool { return t.Asks() && t.Op() != OpCharge && !t.Shadow }
 
-// sharedMaxWait returns the longest wait that all enforced takes and their limits accept.
+// sharedMaxWait returns the lowest MaxWait of the takes and their limits. It skips takes whose denial would not stop the others.
 func sharedMaxWait(takes []Take) time.Duration {
 	longest := LongestWait
 	for i := range takes {
@@ -183,8 +187,8 @@ func (t Take) asDryRun(maxWait time.Duration) Take {
 	return t
 }
 
-// applyAll applies linked takes that their dry runs have allowed. The enforced ones wait for the time start. The caller
-// holds the lock.
+// applyAll applies linked takes after their dry runs have allowed them. start is the common wait of those that could
+// have stopped the others (see canVeto). The caller holds the lock.
 func (s *shard) applyAll(takes []Take, outs []Outcome, all []linkedTake, start time.Duration, now calendar.Moment) {
 	for i := range takes {
 		t, l := &takes[i], &all[i]
@@ -204,8 +208,8 @@ func (s *shard) applyAll(takes []Take, outs []Outcome, all []linkedTake, start t
 	}
 }
 
-// denyAll completes the outcomes of linked takes of which a dry run has denied at least one. start is that of the dry
-// runs. The caller holds the lock.
+// denyAll completes the outcomes of linked takes after the dry run of at least one was denied. It takes no tokens. start
+// is the minimum wait that the dry runs used. The caller holds the lock.
 func (s *shard) denyAll(takes []Take, outs []Outcome, all []linkedTake, start time.Duration, now calendar.Moment) {
 	maxWait := sharedMaxWait(takes)
 	for i := range takes {
@@ -215,7 +219,7 @@ func (s *shard) denyAll(takes []Take, outs []Outcome, all []linkedTake, start ti
 			o.Withheld, o.Wait = true, 0
 		case o.Allowed:
 			o.Withheld, o.Wait = true, 0
-		case start > 0: // it has the tokens, and only cannot wait for the others, which justifies no lockout
+		case start > 0: // denied only because it cannot wait as long as the other takes, so it must not lock the key out
 			o.RetryAfter = start
 		default:
 			t.MaxWait = maxWait

@@ -14,13 +14,13 @@ type Omission struct {
 	Reason   string // the reason that usage reports show, such as "evicted" or "full"
 	From, To int64  // Unix nanoseconds
 	InDoubt  bool   // the usage was sent to its owner without a response, so it may have been counted
-	Receiver uint64 // if InDoubt: the incarnation of the node that it was sent to, or 0 for a shared store
+	Receiver uint64 // if InDoubt: the id of the node process (incarnation) that it was sent to, or 0 for a shared store
 }
 
 // An omissionID groups omissions: those with the same id are merged into one interval.
 type omissionID struct {
 	name, reason string
-	end          int64 // end of the quota period, or of the hour, in which they lie
+	end          int64 // end of the quota period, or of the hour, in which the usage is missing; Unix nanoseconds
 }
 
 const maxOmissions = 1024

@@ -20,7 +20,7 @@ const (
 // A prefetch holds the locks of the shards whose buckets are being read into the CPU cache.
 type prefetch struct {
 	shards [PrefetchSize]*shard
-	at     [PrefetchSize]uint32 // each bucket's index in its shard's entries; before readIndexes, maybe the key's hash
+	at     [PrefetchSize]uint32 // each bucket's index in shard.entries, or its key's hash until readIndexes replaces that
 	n      int
 }
 
@@ -57,8 +57,8 @@ func (p *prefetch) readEntries() {
 	p.readLongKeys()
 }
 
-// readLongKeys reads the keys that are not stored in their buckets, as those of Envoy's descriptors and all digests. Each
-// is two more cache misses away.
+// readLongKeys loads into the CPU cache the keys that are too long to be stored inline, such as Envoy descriptors and
+// digests. Reaching each costs two more cache misses.
 func (p *prefetch) readLongKeys() {
 	var sum byte
 	for i, sh := range p.shards[:p.n] {

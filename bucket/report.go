@@ -75,7 +75,9 @@ func (s *Store) Usage(partition int, q UsageQuery, into []KeyUsage) ([]KeyUsage,
 		t = b.asPeek()
 		if current != nil {
 			(*current)(&t)
-			if !s.spares(b, &t) { // the node that serves the report may have the right limit, and know of no gap
+			// Do not read the bucket under a limit that would lose its billed usage. The node that serves the report may
+			// have the right limit, and would then not warn that usage is missing.
+			if !s.spares(b, &t) {
 				view = b.Under(t.request(), now)
 			}
 		}

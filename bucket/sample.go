@@ -22,8 +22,9 @@ type rank uint16
 const (
 	rankFull      rank = 0
 	rankTombstone rank = 1
-	// Buckets with usage fall into three bands of ranks. Each band has two ranks for each degree of usage (see grade).
-	// In the first band, the lower of the two is for buckets created while the store was nearly full ("on probation").
+	// Buckets with usage fall into three ranges of ranks, which begin at the next three constants. Within a range, each
+	// step of usage (see grade) has two ranks. In the first range, a bucket created in a nearly full store ("on
+	// probation") gets the lower one, so it is evicted before an older bucket with the same usage.
 	rankUsed               rank = 2
 	rankProbationExhausted      = rankUsed + 2*grades               // created in a nearly full store; exhausted or with a lease
 	rankExhausted               = rankProbationExhausted + 2*grades // any other bucket that is exhausted or has a lease
@@ -44,7 +45,7 @@ func grade(usage float32) rank {
 // ruleInfo caches what sampling computes once for all buckets with the same limit.
 type ruleInfo struct {
 	gauge algo.Gauge
-	part  func(key string) uint8 // computes the key's partBits, or is nil: see Store.partFunc
+	part  func(key string) uint8 // tells apart limits with equal name and parameters, or is nil: see Store.partFunc
 }
 
 func (b *entry) rank(g *algo.Gauge, now calendar.Moment) rank {

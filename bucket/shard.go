@@ -17,10 +17,12 @@ const maxInlineKey = 24
 // whole bucket.
 type entry struct {
 	algo.Cell
-	hash      uint32
-	tag       uint16 // on a replica, shard.transfer when last received; on the owner, index of its last journal entry
-	flags     uint8  // a bit for each replica that lacks the last change; also partBits, flagProbation, flagDisplacing
-	keyLen    uint8  // length of inlineKey, or longKey; the highest bit is unsavedBit
+	hash uint32
+	// On a replica, tag is the value of shard.transfer when the bucket was last received. On the owner, it is the index
+	// of the bucket's last journal entry, which a later change may overwrite.
+	tag       uint16
+	flags     uint8 // a bit for each replica that lacks the last change; also partBits, flagProbation, flagDisplacing
+	keyLen    uint8 // length of inlineKey, or longKey; the highest bit is unsavedBit
 	inlineKey [maxInlineKey]byte
 }
 
@@ -79,7 +81,7 @@ type shard struct {
 
 	role     role
 	tracked  uint8  // where changes are sent: a combination of trackByKey, trackLog and trackJournal
-	transfer uint16 // on a replica, the tag of the buckets received since the last call of Begin
+	transfer uint16 // on a replica, identifies the current full transfer; received buckets get it as entry.tag
 
 	partition uint16 // number of this partition; set only while there is a journal
 	layout    uint16 // changes with each removal, since that moves a bucket to another position

@@ -65,13 +65,14 @@ func (s *Store) Record(t *Take) bool {
 	return true
 }
 
-// A take and its refund can reach different nodes, so a stash of billed usage must not depend on their order.
+// While the owner is unreachable, a take and its refund can be set aside (stashed) on different nodes. For invoiced
+// quotas, these constants make the two cancel out even if the take looks newer than the refund.
 const (
-	// anyAge lets a refund offset all later charges in the same stash. The node that has its take may have subtracted
-	// the refunds of those charges from it.
+	// anyAge, as Take.Timeout, lets a refund offset all later charges in the same stash. The refunded take may never
+	// arrive in full: the node that queued it may have subtracted the refunds of those later charges from it.
 	anyAge time.Duration = math.MaxInt64 / 2
-	// stashBackdating is how long before its first operation the writer of a stash begins, since a refund offsets only
-	// writers that have begun. It is below the 5 s after which a new owner compacts the counters of earlier writers.
+	// stashBackdating is how far the start time of a stash's usage counters (see Writer) is moved back, since a refund offsets
+	// only counters that started before it. It is below compactionDelay, after which a new owner sums up older counters.
 	stashBackdating = 3 * time.Second
 )
 

@@ -51,7 +51,7 @@ type Store struct {
 	writers      *writers
 	strays       *strayLimiter
 	currentLimit atomic.Pointer[func(*Take)]            // looks up the current limit of a key: see FollowEdits
-	isAtRisk     atomic.Pointer[func(name string) bool] // see SpareUsage
+	isAtRisk     atomic.Pointer[func(name string) bool] // reports whether an edited limit would lose billed usage: see SpareUsage
 	divider      atomic.Pointer[Divider]
 
 	elastic     bool
@@ -60,11 +60,14 @@ type Store struct {
 	parent      *Store // if NewStash created this store, the store that it belongs to; otherwise nil
 	victims     [3]victimPool
 	refusedKeys refusedKeys
-	marked      []atomic.Uint64 // one bit per partition: a replica that lost usage, or buckets still to send to their owner
-	// hasFreeBuckets says that over a tenth of the last eviction sample had no usage. The store then only seems full.
+	// marked has one bit per partition. It is set if the partition is a replica that has lost usage through eviction: see
+	// Incomplete. In a stash (buckets set aside for merging), it is set if the partition has yet to be sent to its owner.
+	marked []atomic.Uint64
+	// hasFreeBuckets is set if over a tenth of the buckets in the last eviction sample had no usage, so that room can be
+	// made without losing any.
 	hasFreeBuckets atomic.Bool
 
-	keptWriters    atomic.Int64 // the argument of AllowCompaction; -1 forbids compaction
+	keptWriters    atomic.Int64 // how many former owners keep a separate usage counter, or -1 for all: see AllowCompaction
 	lastCompaction atomic.Int64
 
 	keys             keyCounter // buckets of owned partitions, including those being handed over
@@ -82,9 +85,9 @@ type Store struct {
 	wakeup       chan struct{} // wakes that goroutine; buffers one signal
 
 	droppedFull       atomic.Uint64
-	droppedUsed       *atomic.Uint64 // see Stats.Lossy; shared with the store that NewStash returns
-	droppedTombstones atomic.Uint64  // see Stats.Tombstones
-	droppedSpares     atomic.Uint64  // see Stats.Spares
+	droppedUsed       *atomic.Uint64 // dropped buckets that had usage; shared with the store that NewStash returns
+	droppedTombstones atomic.Uint64  // records of refunds, resets and releases that were dropped for lack of room
+	droppedSpares     atomic.Uint64  // evicted buckets that were only backups: see Stats.Spares
 	nextShard         atomic.Uint64  // the shard that the sweep visits next
 
 	stop     chan struct{}
@@ -140,8 +143,8 @@ func (s *Store) now() calendar.Moment {
 // Clock returns the wall clock that the store uses for quotas and lockouts.
 func (s *Store) Clock() *Clock { return (*Clock)(s.clock) }
 
-// hash returns the hash of a key for the index of a shard. It leaves out the name of the limit: the buckets of one key
-// lie in different shards, except for the few limits that are colocated.
+// hash returns the hash of a key for a shard's hash table. Leaving out the limit's name causes few collisions: the
+// buckets of one key lie in different shards, unless their limits are configured to share a partition (colocated).
 func (s *Store) hash(key string) uint32 {
 	h := maphash.String(s.seed, key)
 	return uint32(h ^ h>>32)
@@ -201,14 +204,14 @@ func (s *Store) takeNew(t *Take, hash uint32, o *Outcome) (grown int64) {
 	return s.takeReserved(t, hash, r, o)
 }
 
-// A room is reserved for one new bucket, which is already counted in Store.keys.
+// A room is a reservation of space for one new bucket. Store.keys already counts that bucket.
 type room struct {
-	flags uint8 // for the new bucket
+	flags uint8 // eviction flags that the new bucket gets: flagProbation, flagDisplacing and partBits
 	freed int64 // bytes that were evicted for it
 }
 
-// reserveRoom reserves room for the new bucket of a take. It fails only for a quota that is kept for invoices. The
-// caller holds no lock. holdsRoom is explained in evictionRequest.
+// reserveRoom reserves room for the new bucket of a take. It fails only for a quota that is kept for invoices. The caller holds no
+// lock. holdsRoom says that the caller has already reserved room for another bucket, and not inserted it yet.
 func (s *Store) reserveRoom(t *Take, hash uint32, holdsRoom bool) (r room, ok bool) {
 	if algo.Limit(t.Limit).KeepsUsage() {
 		return r, s.admitBilled(t, hash)
@@ -242,8 +245,8 @@ func (s *Store) takeReserved(t *Take, hash uint32, r room, o *Outcome) (grown in
 // makeRoomAfter evicts buckets, if necessary, after the operation t has added bytes to the store. The caller holds no
 // lock.
 func (s *Store) makeRoomAfter(t *Take, o *Outcome, existed bool, grown int64) {
-	// An existing quota grows after a failover or at the end of a period, and admitBilled has reserved room for one
-	// that is kept for invoices. The budget has headroom for both, so they evict only if MaxBytes itself is exceeded.
+	// Two kinds of growth may use the budget's headroom, and evict only above MaxBytes itself. One is an existing quota that grows
+	// after a failover or at the end of a period. The other is an invoiced quota, for which admitBilled has reserved room.
 	existingQuota := existed && t.Limit.IsQuota() && o.LockedFor == 0
 	if existingQuota || algo.Limit(t.Limit).KeepsUsage() {
 		s.enforceBudget()

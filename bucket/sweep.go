@@ -70,7 +70,8 @@ func (s *Store) sweepShard(partition int) int {
 		dropped++
 	}
 	if long && spare == 0 {
-		sh.writer = s.writers.next(partition, s.clock.UnixNano()) // a new id for this owner lets the next sweep sum up all existing counters
+		// Only usage counters older than the owner's id can be summed into one. With a new id, the next sweep can sum all of them.
+		sh.writer = s.writers.next(partition, s.clock.UnixNano())
 	}
 	return dropped
 }
@@ -80,22 +81,24 @@ func (s *Store) sweepShard(partition int) int {
 // sweep would expire an idle key's usage under the old limit, even if the new one has a longer period.
 func (s *Store) FollowEdits(current func(*Take)) { s.currentLimit.Store(&current) }
 
-// SpareUsage registers a function that reports whether the current limit of a name would lose billed usage. The sweep then
-// leaves idle buckets as they are, so that the edit can be undone. It is called while a partition is locked.
+// SpareUsage registers a function that reports whether the named limit was edited in a way that would lose billed usage. The sweep
+// then keeps idle buckets on their old limit, so that the edit can be undone. isAtRisk is called while a partition is locked.
 func (s *Store) SpareUsage(isAtRisk func(name string) bool) { s.isAtRisk.Store(&isAtRisk) }
 
-// spares reports whether an idle bucket keeps its quota instead of the limit of a take: see SpareUsage.
+// spares reports whether an idle bucket must keep its old quota, because switching to t.Limit would lose billed usage.
 func (s *Store) spares(b *entry, t *Take) bool {
 	own, isAtRisk := b.Rule.Value().Limit, s.isAtRisk.Load()
-	mayLoseUsage := own.IsQuota() && !t.Limit.Preserves(Limit(own)) // it may have yet to adopt keep_usage
+	// Any quota may have billed usage: an idle bucket may have missed the edit that turned on Billing.Keep.
+	mayLoseUsage := own.IsQuota() && !t.Limit.Preserves(Limit(own))
 	return mayLoseUsage && isAtRisk != nil && (*isAtRisk)(t.Name)
 }
 
-// followEdit gives the bucket at position i its current limit, if that saves its usage from expiry or eviction.
-// Unbilled caches the last quota for which no edit has turned on Billing.Keep, which saves the lookup for most buckets.
+// followEdit switches the bucket at position i to the current version of its limit, if that saves its usage from expiry or
+// eviction. unbilled caches the last quota found to be still without Billing.Keep, so most of its buckets skip the lookup.
 func (s *shard) followEdit(i int, current func(*Take), unbilled *unique.Handle[algo.Rule], now calendar.Moment) {
 	b := &s.entries[i]
-	hasOnlyHistory := b.Rule.Value().KeepsUsage() && b.Deficit() <= 0 // which expires by its own keep_usage
+	// A bucket that only stores its previous period would expire by its old Billing.Keep, which an edit may have raised.
+	hasOnlyHistory := b.Rule.Value().KeepsUsage() && b.Deficit() <= 0
 	expires := hasOnlyHistory || b.ExpiresBy(now.Mono+int64(2*sweepRound), now)
 	mayBecomeBilled := b.Rule != *unbilled && b.Rule.Value().IsQuota() && !b.Rule.Value().KeepsUsage()
 	if !expires && !mayBecomeBilled {

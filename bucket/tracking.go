@@ -27,7 +27,7 @@ type replicaTracker struct {
 	ordered bool   // the replica gets its changes through the shard's journal instead
 
 	removedBytes int64 // memory of all ids that were added to removed since it was last empty
-	restart      bool  // removed has grown too large, so a full transfer will replace the replica
+	restart      bool  // set if the queue of removals grew too large and was discarded; the replica needs a full transfer
 }
 
 // A location is a bucket's index in shard.entries, and its hash. If a removal has moved the bucket, the hash still

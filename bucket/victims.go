@@ -16,8 +16,8 @@ type evictionRequest struct {
 	cheapOnly   bool    // only buckets whose loss matters little may be evicted
 	allowBilled bool    // MaxBytes is exceeded, so as a last resort even usage kept for invoices may be evicted
 	repayment   bool    // an extra eviction to get back to the bound, which is not worth a new sample
-	// holdsRoom says that the caller has reserved room for another bucket, which it inserts only after this request. So it
-	// must not wait for reserved room to become a victim.
+	// holdsRoom says that the caller has reserved room for another bucket, which it inserts only after this request. If
+	// there is no victim, the request must give up: it could wait forever for that bucket to appear and be evicted.
 	holdsRoom bool
 }
 
@@ -45,9 +45,9 @@ type victimPool struct {
 	mu             sync.Mutex // guards all fields; take it before the lock of any shard
 	arrivals       arrivals
 	history        sampleHistory
-	floodEvictions int64 // victims with usage since the store exceeded its bound, while floodClass got the most new keys
+	floodEvictions int64 // used buckets evicted since the store exceeded its bound, while the limit floodClass got most new keys
 	floodClass     class
-	otherArrivals  int       // consecutive new keys from limits that are not in choice.payers, while payersLead is set
+	otherArrivals  int       // new keys in a row from limits outside choice.payers, while payersLead is set; many force a new sample
 	sample         []sampled // the last sample; kept only to reuse its memory
 	choice
 }
@@ -85,8 +85,8 @@ func (req evictionRequest) mayBorrow(s *Store) bool {
 	return req.class != nil && !req.noBorrow && s.mayBorrow()
 }
 
-// next returns the next bucket to evict, and takes a new sample if necessary. The bucket is valid only if the result
-// is evicted.
+// next returns the next bucket to evict, and takes a new sample if necessary. The bucket is valid only if
+// eviction.result has the value evicted.
 func (v *victimPool) next(s *Store, r role, req evictionRequest) (sampled, eviction) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -107,7 +107,7 @@ func (v *victimPool) next(s *Store, r role, req evictionRequest) (sampled, evict
 		victim := v.pop()
 		mayRepay := !req.byBytes && s.borrowed.Load() > 0 && v.secondIsCheap(&victim, pays)
 		return victim, eviction{repay: v.surplus || mayRepay}
-	case s.frozenShards.Load() > 0 || req.byBytes || req.holdsRoom: // futile to retry if Freeze protects all other buckets
+	case s.frozenShards.Load() > 0 || req.byBytes || req.holdsRoom: // no victim, and a retry may never find one
 		return sampled{}, eviction{result: notEvicted}
 	}
 	return sampled{}, eviction{result: staleVictim}

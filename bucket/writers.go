@@ -31,8 +31,8 @@ func newWriters(partitions int) *writers {
 	return &writers{tag: rand.N(ledger.RandomBits), issued: make([]ledger.Writer, partitions)}
 }
 
-// next returns a new id under which to count the usage of a partition from a date on, in Unix nanoseconds. The caller
-// holds the partition's lock.
+// next returns a new id under which to count the usage of a partition. from is the id's start time, in Unix nanoseconds.
+// The caller holds the partition's lock.
 func (w *writers) next(partition int, from int64) ledger.Writer {
 	w.issued[partition] = max(ledger.Writer(from)&^ledger.TagMask, w.issued[partition]+ledger.TagMask+1)
 	return w.issued[partition] | w.tag
