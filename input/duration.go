@@ -57,8 +57,8 @@ func Duration(s string) (time.Duration, error) {
 	return d, nil
 }
 
-// plainPart returns a match of durationPart as time.ParseDuration reads it. It keeps what is unknown or ambiguous: M may be a
-// minute or a month, and the dot in "1.000 days" may separate thousands.
+// plainPart rewrites one number and its unit, such as "2 days", for time.ParseDuration. It leaves unknown or ambiguous text
+// unchanged, so that parsing fails: M may be a minute or a month, and the dot in "1.000 days" may separate thousands.
 func plainPart(part string) string {
 	found := durationPart.FindStringSubmatch(part)
 	number, word := found[1], found[3]
@@ -69,7 +69,7 @@ func plainPart(part string) string {
 		return part
 	}
 	if u.times != 1 {
-		n, _ := strconv.ParseFloat(number, 64) // an infinite result is refused later
+		n, _ := strconv.ParseFloat(number, 64) // an overflow gives infinity, which time.ParseDuration then rejects
 		switch found[2] + word {
 		case "d", "w": // round exactly as earlier releases do, since the length identifies a quota's period
 			number = strconv.FormatFloat(24*(u.times/24*n), 'f', -1, 64)

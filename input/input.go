@@ -20,7 +20,7 @@ import (
 
 // A LineError says what is wrong with a file, and on which line.
 type LineError struct {
-	Line    int // from 1 on
+	Line    int // line number, starting at 1
 	Message string
 }
 
@@ -57,7 +57,7 @@ func fromUTF16(file []byte, order binary.ByteOrder) []byte {
 	return []byte(string(utf16.Decode(units)))
 }
 
-// A ThousandsError says that a number may have a dot between its thousands, as many people write it.
+// A ThousandsError rejects a number such as 20.000 as ambiguous: the dot may be a decimal point or a thousands separator.
 type ThousandsError struct{ Text string }
 
 func (e *ThousandsError) Error() string {

@@ -12,11 +12,10 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// This file finds out why a YAML file cannot be read. The library names the line where a part began that it
-// could not finish, or the one where it gave up, and neither says what to do. The messages here quote nothing
-// of the file, since it may have secrets.
+// This file diagnoses YAML syntax errors. The YAML library reports only where an unfinished construct began or where
+// parsing stopped, and not how to fix it. The messages here quote nothing from the file, since it may contain secrets.
 
-// A slip is a usual mistake that can be seen in a single line.
+// A slip is a common YAML mistake that a pattern can detect in a single line.
 type slip struct {
 	pattern *regexp.Regexp
 	message string
@@ -39,13 +38,13 @@ var slips = []slip{
 	{regexp.MustCompile(`^ *-[A-Za-z_"'{]`), "has a dash without a space after it: expected one, as in - name: api"},
 	{regexp.MustCompile(`^ *(- +)*[\w-]+: +[^\s"'\[{|>&!#][^#]*:( |$)`),
 		"has a second colon: put the text after the first one in quotes"},
-	// An entry of a list may be an address with a port, or a URL.
+	// In a list item, a colon before a port number or a slash is no mistake: the item may be host:port or a URL.
 	{regexp.MustCompile(`^ *([A-Za-z_][\w-]*:[^\s:/]|- +[A-Za-z_][\w-]*:[^\s:/]*[^\s:/0-9])`),
 		"has a colon without a space after it: expected one, as in rate: 5/s"},
 }
 
-// Mistake returns the mistake because of which a YAML text cannot be read, or nil if it is none of the usual
-// ones. Its message contains nothing of the text.
+// Mistake explains why a YAML text cannot be parsed, or returns nil if it finds none of the common mistakes. Its message
+// quotes nothing from the text.
 func Mistake(text []byte) *LineError {
 	if bytes.Count(text, []byte{0}) > len(text)/4 {
 		return &LineError{1, "seems to be in UTF-16: save the file as UTF-8"}
@@ -61,12 +60,12 @@ func Mistake(text []byte) *LineError {
 			"expected an ordinary space", text[at[2]:at[3]])}
 	}
 	lines := strings.Split(strings.ReplaceAll(string(text), "\r\n", "\n"), "\n")
-	const longest = 1000 // bytes; a line of megabytes would take seconds
+	const longest = 1000 // bytes of each line to examine; matching a line of megabytes would take seconds
 	for i, line := range lines {
 		lines[i] = line[:min(len(line), longest)]
 	}
 	last := min(gaveUp(text), len(lines))
-	// The library often reads on for a line or two, since a value can have several lines.
+	// The parser often fails a line or two after the mistake, since a value can span lines. So search this many lines backwards.
 	const most = 4
 	for at, seen := last, 0; at > 0 && seen < most; at-- {
 		line := lines[at-1]
@@ -88,7 +87,7 @@ func isBlank(line string) bool {
 	return line == "" || line[0] == '#'
 }
 
-// gaveUp returns the line at which the library gives up, or 0 if it can read the text.
+// gaveUp returns the line at which the YAML parser fails, or 0 if the text parses.
 func gaveUp(text []byte) int {
 	r := &lineReader{rest: text}
 	for d := yaml.NewDecoder(r); ; {
@@ -100,11 +99,11 @@ func gaveUp(text []byte) int {
 	}
 }
 
-// A lineReader returns one line at a time, and counts them. So it knows how far the library has read.
+// A lineReader feeds the YAML parser one line per Read and counts the lines, which shows where the parser has stopped.
 type lineReader struct {
 	rest  []byte
 	lines int
-	begun bool // a line was longer than the buffer, and is not at its end
+	begun bool // set while a line is only partly read, so that it is counted once
 }
 
 func (r *lineReader) Read(to []byte) (int, error) {
@@ -124,12 +123,12 @@ func (r *lineReader) Read(to []byte) (int, error) {
 // A place is the column at which a field or a list's dash begins.
 type place struct {
 	isDash bool
-	column int // from 0 on
+	column int // counted from 0
 }
 
 var fieldName = regexp.MustCompile(`^[^\s#:{\[][^:#]*:( |$)`)
 
-// placesIn returns the places of all dashes in a line, and of the field behind them.
+// placesIn returns the columns of the list dashes in a YAML line, and of the field that follows them.
 func placesIn(line string) (all []place) {
 	rest := strings.TrimLeft(line, " ")
 	for strings.HasPrefix(rest, "- ") {
@@ -142,7 +141,7 @@ func placesIn(line string) (all []place) {
 	return all
 }
 
-// misplaced returns an error if the last line is indented otherwise than its neighbours.
+// misplaced returns an error if the indentation of the last line does not match the lines before it.
 func misplaced(lines []string) *LineError {
 	at := len(lines)
 	for at > 0 && isBlank(lines[at-1]) {
