@@ -12,17 +12,16 @@
 // A Placement never changes. A Placer makes one after another: it keeps the hash ring and only adds and removes members, since it
 // takes seconds to build a large ring anew. Without returns the placement that would follow if a member left.
 //
-// Redis Cluster clients choose a node by a key's hash slot, which is independent of that hash. So buckets whose name begins
-// with SlotPrefix get their partition from the slot instead. They have names of their own because no existing bucket may move.
+// Redis Cluster clients choose a node by a key's hash slot, which is unrelated to the partition hash. So buckets whose limit name
+// begins with SlotPrefix get their partition from the slot instead. The prefix keeps existing buckets in their partitions.
 //
 // All nodes must agree on how placement is computed. Fingerprint is a digest of everything that goes into it
 // besides the members. Nodes compare it when they meet.
 //
 // # Chosen keys
 //
-// All nodes, also new ones, must find the same partition for a key. So the hash has no secret seed, and a
-// client that may choose its keys can find many of one partition. Others cannot, since their key is their
-// address. The attack gains little:
+// All nodes, including new ones, must find the same partition for a key, so the hash has no secret seed. A client that may choose
+// its keys can therefore aim many of them at one partition. Clients whose key is their address cannot. The attack gains little:
 //
 //   - One node decides all these checks under one lock, as it does for a single busy key. Three nodes on one
 //     machine answer at least as many of them as of checks for keys of all partitions.

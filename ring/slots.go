@@ -5,11 +5,11 @@ import "strings"
 // Slots is how many hash slots Redis Cluster divides its keys into.
 const Slots = 16384
 
-// SlotPrefix begins the names under which buckets are placed by the hash slot of their key. Its spaces keep it from
-// clashing with the name of a limit. It is stored and sent to other nodes, so it must not change.
+// SlotPrefix begins the limit name of a bucket whose partition follows from the Redis hash slot of its key. Its spaces
+// keep it from clashing with a configured name. It is stored and sent to other nodes, so it must not change.
 const SlotPrefix = "redis slots "
 
-// crcTable is that of CRC-16/XMODEM.
+// crcTable is the lookup table for CRC-16/XMODEM, which Redis Cluster uses for hash slots.
 var crcTable = func() (table [256]uint16) {
 	for i := range table {
 		crc := uint16(i) << 8
@@ -36,5 +36,6 @@ func Slot(key string) int {
 	return int(crc % Slots)
 }
 
-// OfSlot returns the partition of a hash slot. A partition has four or five consecutive slots, which keeps slot maps short.
+// OfSlot returns the partition of a hash slot. A partition has four or five consecutive slots, so the slot map that
+// Redis clients fetch needs few ranges.
 func OfSlot(slot int) int { return slot * Partitions / Slots }
