@@ -37,11 +37,11 @@ type backend interface {
 	SetView(members.View)
 	// OnLimits receives each new set of limits.
 	OnLimits(*limits.Set)
-	// Billing returns the record of the terms under which quotas have counted usage.
+	// Billing returns the history of the parameters under which each quota has counted usage for billing.
 	Billing() *replication.BillingBook
-	// Gaps is a [usage.GapSource].
+	// Gaps returns the time spans in which a usage report may lack allowed checks. It is a [usage.GapSource].
 	Gaps(context.Context, usage.Scope) []usage.Interval
-	// PublishGaps saves the records of gaps and of billing, and sends them to the other nodes.
+	// PublishGaps saves the data behind Gaps and Billing, and sends it to the other nodes.
 	PublishGaps(context.Context) error
 
 	// The lifecycle methods follow, in the order in which a node calls them.
@@ -355,7 +355,7 @@ func (*redisBackend) Leave(context.Context) error          { return nil }
 func (*redisBackend) finishHandover(context.Context) error { return nil }
 func (*redisBackend) Close(context.Context) error          { return nil }
 
-// hashPlacer is the [usage.Placer] of a cluster.
+// hashPlacer finds the partition of a key for usage reports. It implements [usage.Placer].
 type hashPlacer struct{}
 
 func (hashPlacer) Partition(limit, key string) int { return ring.Partition(limit, key) }

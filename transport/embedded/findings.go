@@ -11,12 +11,12 @@ import (
 	"github.com/tokenring/tokenring/transport/internal/checkup"
 )
 
-// settledSeconds is how long a finding must last before it is logged. Nodes that start together pass through every kind of
-// imbalance.
+// settledSeconds is how long a problem of the cluster must last before it is logged. While nodes are joining one by one,
+// problems such as uneven zones appear briefly.
 const settledSeconds = 3
 
-// logFindings logs each finding about the cluster once, until ctx is done. Config.AcceptPlain is meant to be temporary, so with
-// it the findings about the settings are repeated every hour.
+// logFindings logs each problem (finding) of the cluster once, until ctx is done. Config.AcceptPlain is meant to be
+// temporary, so with it the findings about the settings are repeated every hour.
 func (n *Node) logFindings(ctx context.Context) {
 	remind := n.config.certificateReminder(n.log)
 	var seconds map[checkup.Finding]int
@@ -36,7 +36,7 @@ func (n *Node) logFindings(ctx context.Context) {
 			for _, f := range n.clusterFindings() {
 				key := f
 				if f.Check == checkup.Clock {
-					key.Text = "" // its figure drifts
+					key.Text = "" // the text has the clock offset, whose every change would count as a new problem
 				}
 				seconds[key] = before[key] + 1
 				if seconds[key] == settledSeconds {
@@ -47,7 +47,8 @@ func (n *Node) logFindings(ctx context.Context) {
 	}
 }
 
-// certificateReminder returns a function for regular calls. It logs the findings about expiry when they change, and once a day.
+// certificateReminder returns a function to call periodically. It logs which TLS certificates have expired or expire
+// soon, whenever that changes and once a day.
 func (c *Config) certificateReminder(log *slog.Logger) func() {
 	var logged checkup.Findings
 	var loggedAt time.Time
@@ -68,7 +69,8 @@ func (n *Node) setupFindings() checkup.Findings {
 func (n *Node) clusterFindings() checkup.Findings {
 	c := &n.config
 	found := checkup.OfClock(c.ID, n.clockAhead(), c.Backend == BackendRedis)
-	if c.Backend == BackendRedis || n.health.BelowMinNodes() { // a minority sees only some of the zones
+	if c.Backend == BackendRedis || n.health.BelowMinNodes() {
+		// Skip the zone checks: Redis needs none, and a cut-off node sees too few zones.
 		return found
 	}
 	zoneOf := map[string]string{}
@@ -85,5 +87,5 @@ func (n *Node) clockAhead() time.Duration {
 	if n.config.Backend == BackendRedis {
 		return n.redisMonitor.ClockAhead()
 	}
-	return time.Since(n.editTime().Round(0)) // without the monotonic reading
+	return time.Since(n.editTime().Round(0)) // Round(0) strips the monotonic reading, so wall-clock times are compared
 }

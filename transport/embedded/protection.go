@@ -11,11 +11,11 @@ import (
 	"github.com/tokenring/tokenring/transport/internal/checkup"
 )
 
-// billingTimeout bounds each lookup of billed usage at startup, in Redis and at the seeds. A node that reaches none starts
-// all the same, and learns of the usage before it gets any of its buckets.
+// billingTimeout bounds how long a starting node waits for Redis or its seeds to say which quotas have usage kept for
+// billing. After a timeout it starts anyway, and learns this before it receives any bucket of those quotas.
 const billingTimeout = 2 * time.Second
 
-// connectBilling connects the record of billed usage with the limits and the backend.
+// connectBilling sets the callbacks through which the backend's record of billed quotas reaches the other parts of the node.
 func (n *Node) connectBilling() {
 	n.backend.Billing().Connect(replication.BillingHooks{
 		Protect:  n.config.ProtectUsage,
@@ -46,14 +46,14 @@ func (n *Node) restore() error {
 		}
 	}
 	for _, message := range edits {
-		_, _ = n.limits.Merge(message) // gossip brings the same edits, and reports invalid ones
+		_, _ = n.limits.Merge(message) // errors can be ignored: gossip delivers the same edits again, and reports invalid ones
 	}
 	n.limits.FollowUsage()
 	n.limits.FallBack(n.fetchFile)
 	return nil
 }
 
-// restoreUsage loads the buckets and the record of gaps from the data directory.
+// restoreUsage loads the buckets from the data directory, and the time spans in which usage reports may lack checks.
 func (n *Node) restoreUsage() error {
 	redis, inRedis := n.backend.(*redisBackend)
 	if err := n.disk.Restore(); err != nil || !inRedis {
@@ -81,7 +81,7 @@ func (n *Node) fetchBilling() (edits [][]byte) {
 	return edits
 }
 
-// fetchFile returns the limits file of a member that passes check.
+// fetchFile fetches a limits file from another member. It skips files for which check returns an error.
 func (n *Node) fetchFile(check func(*limits.Set) error) (*limits.Set, error) {
 	fetcher := n.config.newFetcher()
 	fetcher.Decode = func(records [][]byte) (*limits.Set, error) {
