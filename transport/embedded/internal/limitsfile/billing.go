@@ -17,7 +17,7 @@ type Billing struct {
 	Edits     [][]byte                     `json:"edits"` // runtime edits of the limits with billed usage, for limits.Registry.Merge
 }
 
-// billingSources is how many members are asked, since one may be down or have just started.
+// billingSources is how many members FetchBilling queries, since one may be down or have just started.
 const billingSources = 3
 
 // FetchBilling requests the Billing of a few members, and returns the responses that arrive in time. The timeout
@@ -40,7 +40,8 @@ func (f *Fetcher) FetchBilling(timeout time.Duration) (all []Billing) {
 	responses := make(chan *Billing, len(sources))
 	for _, m := range sources {
 		go func() {
-			// An older release ignores Billing. Edition 1 matches no encoding of its limits file, so it sends no chunk.
+			// An older release ignores the field Billing, and would respond with a chunk of its limits file. Requesting a
+			// version of that file that does not exist (Edition 1) prevents that.
 			r, _ := s.topic.AskMember(ctx, m, request{Edition: 1, Billing: true})
 			responses <- r.Billing
 		}()

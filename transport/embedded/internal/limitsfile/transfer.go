@@ -35,7 +35,7 @@ const (
 type request struct {
 	Edition uint64 `json:"edition"`           // identifies one encoding of the file: 0 in the first request, then as the server responded
 	Record  int    `json:"record"`            // the index of the requested chunk of the file
-	Billing bool   `json:"billing,omitempty"` // requests the Billing instead
+	Billing bool   `json:"billing,omitempty"` // requests the member's data on billed quotas instead of a chunk
 }
 
 type response struct {
@@ -57,7 +57,7 @@ type File struct {
 // A Fetcher fetches the limits file from a member of a cluster, without joining the cluster or opening a port.
 type Fetcher struct {
 	// Gossip says how to get the member list from the seeds, and Pool how to connect to a member. The Fetcher sets the
-	// field Boot of both.
+	// field Boot (the random id of this process) in both.
 	Gossip members.Config
 	Pool   peer.PoolConfig
 	// Decode turns the records of a file into limits.
@@ -115,7 +115,7 @@ func (f *Fetcher) tryMembers(ctx context.Context, failed map[uint64]error) (*Fil
 	return nil, errors.Join(errors.New("no member has sent a limits file, which nodes of earlier releases cannot"), errors.Join(failures...))
 }
 
-// A connection reaches the members of a cluster from outside.
+// A connection sends requests to the members of a cluster that this node has not joined.
 type connection struct {
 	members []members.Member
 	pool    *peer.Pool // must be closed
