@@ -15,7 +15,7 @@ func (t *Tracker) Read(ctx context.Context) {
 	}
 }
 
-// Poll brings the record of billing up to date with the limits.
+// Poll updates the recorded parameters of billed quotas from the node's current limits.
 func (t *Tracker) Poll() {
 	joined := t.config.Joined()
 	t.mu.Lock()
@@ -23,7 +23,7 @@ func (t *Tracker) Poll() {
 	t.register.Poll(joined)
 }
 
-// CountedSince returns the time at which the records in Redis begin, in Unix nanoseconds.
+// CountedSince returns since when Redis has been counting usage, in Unix nanoseconds.
 func (t *Tracker) CountedSince() int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -64,7 +64,8 @@ func (s ProtectedStore) Take(ctx context.Context, takes []bucket.Take, outs []bu
 	s.Store.Take(ctx, takes, outs)
 }
 
-// wasLost reports whether a request that was sent at a given time shows that Redis has lost the record. The caller holds the lock.
+// wasLost reports whether Redis has lost its data: the Tracker's record is empty (stored), although the read was sent
+// after the record was known to exist. The caller holds t.mu.
 func (t *Tracker) wasLost(stored []byte, sent time.Time) bool {
 	switch wasFound := !t.foundAt.IsZero(); {
 	case len(stored) > 0 && !wasFound:

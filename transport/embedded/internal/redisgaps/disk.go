@@ -9,7 +9,8 @@ type Disk interface {
 	Replace(records [][]byte) error
 }
 
-// Restore loads what the last run could not store in Redis. Call it before Start. onError gets the errors of later writes.
+// Restore loads the record of possibly missing usage that the previous process could not store in Redis. Call it before
+// Start. onError gets the errors of later writes.
 func (t *Tracker) Restore(disk Disk, onError func(error)) error {
 	records, err := disk.Read()
 	if err != nil {
@@ -22,12 +23,12 @@ func (t *Tracker) Restore(disk Disk, onError func(error)) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.active = true
-	t.foundAt = time.Now() // if Redis is now empty, it has lost its data, so the saved counted_since is void
+	t.foundAt = time.Now() // assume that Redis had the record, so that an empty Redis counts as having lost its data
 	return t.register.Merge(records[0])
 }
 
-// syncWithDisk saves the record to disk if Redis has failed (redisErr) while usage is unwritten. It clears the saved
-// copy once Redis has the record.
+// syncWithDisk saves the record of possibly missing usage to disk if Redis has failed (redisErr) while usage is
+// unwritten. It clears the saved copy once Redis has the record.
 func (t *Tracker) syncWithDisk(redisErr error) {
 	needsDisk := redisErr != nil && (t.isOnDisk || len(t.config.Unbilled()) > 0)
 	if t.disk == nil || (!needsDisk && !t.isOnDisk) {

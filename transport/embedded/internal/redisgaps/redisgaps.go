@@ -46,7 +46,7 @@ type Config struct {
 	Incarnation  uint64
 	Redis        Redis
 	RedisTimeout time.Duration      // timeout for one sync with Redis; values below a second count as a second
-	Joined       func() bool        // reports whether the node has the edits of its cluster
+	Joined       func() bool        // reports whether the node has joined, and so has the cluster's edits of limits
 	Limits       func() *limits.Set // returns the current limits
 	// Unbilled returns the time spans in which this node has allowed usage of quotas with keep_usage that it has yet to
 	// write to Redis, or has dropped.
@@ -60,7 +60,7 @@ type Tracker struct {
 
 	config  Config
 	cluster *survey.Cluster
-	wasRead atomic.Bool // the record has been read from Redis, and the limits respect its billed usage
+	wasRead atomic.Bool // set once this node has learned from Redis which quotas have billed usage
 	topic   *survey.Topic[json.RawMessage, response]
 
 	cancel  context.CancelFunc // stops the sync loop; nil before Start
@@ -75,7 +75,7 @@ type Tracker struct {
 	register      *replication.SharedGaps
 	stored        []byte    // the encoded record of possibly missing usage in Redis, as of the last complete sync
 	storedVersion uint64    // the version of this node's copy (the field register) that stored contains completely
-	foundAt       time.Time // since when Redis is known to have the record, or zero
+	foundAt       time.Time // since when Redis is known to have that record; zero if it is not
 	active        bool      // this process has had a quota with keep_usage, so it publishes which usage it has yet to write
 }
 
@@ -167,7 +167,7 @@ func (t *Tracker) Accept(ctx context.Context, id string, a usage.Acceptance) (us
 	return gap, nil
 }
 
-// Publish sends the record to the other members, and stores it in Redis.
+// Publish sends the record of possibly missing usage to the other members, and stores it in Redis.
 func (t *Tracker) Publish(ctx context.Context) error {
 	t.updateStatus(false)
 	t.syncWithMembers(ctx)
@@ -223,7 +223,7 @@ func (t *Tracker) syncLoop(ctx context.Context) {
 				everWritten = !redisFailing
 			}
 		} else if !t.wasRead.Load() || t.Book.Protects() {
-			t.Read(ctx) // the limits of this node may lack a quota that is billed
+			t.Read(ctx) // Redis may have billed usage of a quota that is missing from this node's limits
 		}
 		select {
 		case <-ctx.Done():
