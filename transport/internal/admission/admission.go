@@ -71,16 +71,18 @@ func New(c Config) *Gate {
 // InProcess is the client of a call that does not come over a connection.
 var InProcess = identity.Client{Trusted: true}
 
-// Admit returns the sender of a request, or an error if it may not send checks.
+// Admit identifies the sender of a request from its address and credentials. It fails if the sender may not send checks.
 func (g *Gate) Admit(e identity.Evidence) (identity.Client, error) { return g.config.Identity.Admit(e) }
 
-// Trusts tells the tracer whether Admit will return a trusted caller. It logs and counts nothing.
+// Trusts reports whether Admit would return a trusted caller, but logs and counts nothing. Tracing uses it to decide
+// whether to continue the caller's trace.
 func (g *Gate) Trusts(e identity.Evidence) bool {
 	client, err := g.quiet.Admit(e)
 	return err == nil && client.Trusted
 }
 
-// Wait blocks until a message of this size in bytes has its turn in the fair queue. The caller ends the turn.
+// Wait blocks until the queue that shares the node fairly among peers admits a request of size bytes. The caller must end
+// the returned Turn.
 func (g *Gate) Wait(ctx context.Context, peer netip.Addr, size int) (fairqueue.Turn, error) {
 	return g.config.Queue.Wait(ctx, peer, size)
 }
@@ -90,7 +92,7 @@ func (g *Gate) Wait(ctx context.Context, peer netip.Addr, size int) (fairqueue.T
 // request.Permit earlier.
 func (g *Gate) Decide(ctx context.Context, client identity.Client, waited time.Duration, checks []node.Check, answers []node.Answer) {
 	for i := range checks {
-		c := &checks[i] // key and plan are not checked here: a gateway sets them for untrusted clients
+		c := &checks[i] // the permission to choose a key or plan is not checked here: gateways set those for untrusted clients
 		if err := request.Permit(client, request.Use{Op: c.Op(), Inline: c.Inline, AnchorDay: c.AnchorDay != 0}); err != nil {
 			for j := range answers {
 				answers[j] = node.Answer{Err: err}
@@ -103,7 +105,7 @@ func (g *Gate) Decide(ctx context.Context, client identity.Client, waited time.D
 	g.config.Tracer.Span(ctx).Decided(checks, answers)
 }
 
-// Lease releases or renews a lease. The lease is its own credential, so the client need not be admitted.
+// Lease releases or renews a lease (a slot of a concurrency limit). Knowing the lease is proof enough, so Admit is not needed.
 func (g *Gate) Lease(ctx context.Context, op bucket.Op, lease string) error {
 	err := g.lease(ctx, op, lease)
 	g.config.Tracer.Span(ctx).Lease(op, err)

@@ -20,7 +20,7 @@ import (
 	"github.com/tokenring/tokenring/transport/request"
 )
 
-// nearby are the networks whose calls are answered unless others are given: loopback, private and link-local ones.
+// nearby are the networks that may call Envoy's rate limit service by default: loopback, private and link-local ones.
 // Istio's sidecar connects from 127.0.0.6, or from ::6.
 var nearby = prefixes("127.0.0.0/8", "::1/128", "::6/128", "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10",
 	"169.254.0.0/16", "fc00::/7", "fe80::/10")
@@ -35,7 +35,7 @@ func prefixes(list ...string) (all []netip.Prefix) {
 // EnvoyCallers says which callers Envoy's service accepts, besides those with a token or a client certificate.
 type EnvoyCallers struct {
 	Networks []netip.Prefix // nil for the default networks: loopback, private ones, and Own
-	Own      []netip.Prefix // further default networks
+	Own      []netip.Prefix // also accepted if Networks is nil
 	// Certified verifies the client certificate of a gRPC call. If it is set, nothing else admits such a call.
 	Certified func(tls.ConnectionState) error
 
@@ -43,7 +43,7 @@ type EnvoyCallers struct {
 	once     sync.Once // sets defaults
 }
 
-// networks returns the networks that admit a caller.
+// networks returns the networks from which callers are accepted: the configured ones, or else the defaults.
 func (c *EnvoyCallers) networks() identity.Networks {
 	if c.Networks != nil {
 		return identity.Networks{Prefixes: c.Networks, Explicit: true}
@@ -62,8 +62,8 @@ func (g *Gate) ExpectsEnvoy(callers *EnvoyCallers, peer netip.Addr) bool {
 	return from.Contains(peer) && (from.Explicit || anonymous && callers.Certified == nil)
 }
 
-// AdmitEnvoy returns the sender of a request to Envoy's service. Descriptors name keys, so the result is a trusted
-// caller or an error.
+// AdmitEnvoy identifies the sender of a request to Envoy's rate limit service. Such requests choose their own keys, which
+// only trusted callers may do, so any other sender gets an error.
 func (g *Gate) AdmitEnvoy(callers *EnvoyCallers, e identity.Evidence) (identity.Client, error) {
 	client, err := g.config.Identity.AdmitFrom(e, callers.networks())
 	switch {
@@ -87,7 +87,7 @@ func (g *Gate) TrustsEnvoy(callers *EnvoyCallers, e identity.Evidence) bool {
 	return err == nil && client.Trusted
 }
 
-// AdmitEnvoyCall is AdmitEnvoy for a gRPC call. It records a refusal.
+// AdmitEnvoyCall is AdmitEnvoy for a gRPC call. It also records refused callers, for the log and tokenring doctor.
 func (g *Gate) AdmitEnvoyCall(ctx context.Context, callers *EnvoyCallers) (identity.Client, error) {
 	p, connected := peer.FromContext(ctx)
 	switch {
@@ -122,8 +122,8 @@ func ForEnvoy(l TimedLimiter) request.Limiter { return beforeDeadline{l} }
 
 type beforeDeadline struct{ limiter TimedLimiter }
 
-// Check gives other nodes half of the remaining time. The rest is for the round trip between the caller and this
-// node, which is slowest just when the timeout is used up: during a failover.
+// Check waits for the owners of the keys for half of the time until the deadline. The rest is for the round trip between
+// the caller and this node, which is slowest just when the timeout is used up: during a failover.
 func (l beforeDeadline) Check(ctx context.Context, waited time.Duration, checks []node.Check, answers []node.Answer) {
 	budget := time.Duration(math.MaxInt64)
 	if end, ok := ctx.Deadline(); ok {

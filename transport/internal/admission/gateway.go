@@ -38,11 +38,11 @@ func (g *Gate) AppendForGateway(
 ) (checks []node.Check, address string, err error) {
 	names := g.repeatAmbiguous(asked, e.Peer, sent)
 	if len(names) > len(asked.Limits) {
-		asked.MaxWaitMS = nil // only a single key can wait
+		asked.MaxWaitMS = nil // a repeated header has added a second key, and a check with several keys cannot wait for tokens
 	}
 	r := request.Request{Limits: names, MaxWaitMS: asked.MaxWaitMS, DryRun: asked.DryRun}
 	var client identity.Client
-	var digests []int // positions of the checks for which the client has sent a digest
+	var digests []int // indexes of the checks whose header value looks like a hashed key, and must not be taken for one
 	for i, name := range names {
 		key := ""
 		if header := g.config.Identify(name); header != "" {
@@ -81,9 +81,9 @@ func (g *Gate) AppendForGateway(
 	return to, address, nil
 }
 
-// repeatAmbiguous returns the limits of a request. It lists a limit twice if the client has repeated its identify header, and the
-// first and last values give different keys. The service behind the gateway may read either, so both are checked. Values that
-// give the same key are checked once: a duplicate would be an error, and the gateway might fail open.
+// repeatAmbiguous returns the limits of a request. It lists a limit twice if the client has repeated the header that identifies it,
+// and the first and last values give different keys. The service behind the gateway may read either, so both are checked. Values
+// that give the same key are checked once: a duplicate would be an error, and the gateway might fail open.
 func (g *Gate) repeatAmbiguous(asked GatewayRequest, gateway netip.Addr, sent Headers) []string {
 	names := slices.Clip(asked.Limits)
 	for _, name := range asked.Limits {
@@ -99,7 +99,7 @@ func (g *Gate) repeatAmbiguous(asked GatewayRequest, gateway netip.Addr, sent He
 	return names
 }
 
-// isDigestOfLast reports whether a digest stands for the last value of the header, which is too long to be a key.
+// isDigestOfLast reports whether digest is the hash of the header's last value. Values that are too long for a key are hashed.
 func isDigestOfLast(digest, header string, sent Headers) bool {
 	last := lastValue(header, sent)
 	return last != digest && bucket.KeyOf(last) == digest
@@ -110,8 +110,8 @@ func lastValue(header string, sent Headers) string {
 	return limits.CanonicalValue(header, string(all[len(all)-1]))
 }
 
-// unknownPlan is not a valid name, so the node treats and counts it as an unknown plan. An error in its place would
-// make gateways fail open.
+// unknownPlan replaces the plan (such as "pro") from a repeated or malformed header. No plan has this name, so the node
+// treats and counts it as unknown. Returning an error instead would make gateways fail open.
 const unknownPlan = "?"
 
 // planOf returns the plan that a gateway names for a limit, or "".

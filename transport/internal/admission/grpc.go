@@ -34,7 +34,7 @@ func (g *Gate) EvidenceOf(ctx context.Context) identity.Evidence {
 	return e
 }
 
-// TrustsCall is Trusts for a gRPC call.
+// TrustsCall reports whether the sender of a gRPC call is a trusted caller. It logs and counts nothing.
 func (g *Gate) TrustsCall(ctx context.Context) bool { return g.Trusts(g.EvidenceOf(ctx)) }
 
 // valuesOf returns the values of an HTTP header. gRPC has them as metadata, under names in lower case.

@@ -10,7 +10,7 @@ import (
 	"github.com/tokenring/tokenring/transport/request"
 )
 
-// MaxRecorded is how many refused checks of one batch are worth recording.
+// MaxRecorded is how many checks of one batch need to be passed to Refused. That many get the caller reported as misconfigured.
 const MaxRecorded = checkup.Repeats
 
 // Refused records a failed check if the cause is a missing permission, and reports whether it has recorded it. check is
@@ -33,7 +33,7 @@ func (g *Gate) Refused(api string, e identity.Evidence, check *request.Request, 
 	return true
 }
 
-// RefusedGRPC records the error of Admit for a gRPC call or stream with checks.
+// RefusedGRPC records that Admit has refused the sender of a gRPC call or stream with err, so that operators are warned.
 func (g *Gate) RefusedGRPC(e identity.Evidence, isStream bool, err error) {
 	call := g.refusedCall("gRPC", e, err)
 	call.Stream = isStream
@@ -45,7 +45,8 @@ func (g *Gate) refusedCall(api string, e identity.Evidence, err error) refused.C
 	return refused.Call{From: client.Addr, API: api, Reason: reasonFor(e, client, tokenErr), Credential: e.Authorization, Err: err}
 }
 
-// isFromService reports whether a service may have sent a check. An end user behind a proxy sends no key.
+// isFromService guesses whether a check comes from a backend service, and not from an end user. It does if it names a
+// key, or if it names a limit and has passed no proxy.
 func isFromService(e identity.Evidence, r *request.Request) bool {
 	hasKey := r.Key != nil || r.Keys != nil
 	isInline := r.Rate != nil || r.Quota != nil || r.Concurrent != nil || r.Window != nil
@@ -54,7 +55,7 @@ func isFromService(e identity.Evidence, r *request.Request) bool {
 	return hasKey || hasLimit && !isProxied
 }
 
-// reasonFor explains a refusal, given the result of the sender's admission.
+// reasonFor returns the reason to show operators for a refused request. client and err are the results of Admit.
 func reasonFor(e identity.Evidence, client identity.Client, err error) string {
 	switch {
 	case err != nil && e.Authorization == "":
