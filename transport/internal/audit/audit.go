@@ -102,7 +102,7 @@ func (l Log) Edited(changes []limits.Change) {
 				level = slog.LevelDebug
 			}
 		}
-		if c.After == nil || c.After.Origin == limits.FromNobody { // the limit default reverts to the built-in one
+		if c.After == nil || c.After.Origin == limits.FromNobody { // deleting the limit "default" leaves the built-in one in c.After
 			verb = "delete"
 		}
 		if level == slog.LevelInfo || debug {
@@ -127,7 +127,7 @@ func (l Log) Applied(prune bool, changes int) {
 	l.write(slog.LevelInfo, "limits.apply", slog.Bool("prune", prune), slog.Int("changes", changes))
 }
 
-// Restored records the reset or unlock of a key. before is a peek just before the operation, and after is its result.
+// Restored records the reset or unlock of a key. before is the key's state just before the operation, and after is its result.
 func (l Log) Restored(op bucket.Op, limit, key string, before, after *node.Answer) {
 	l.change(slog.LevelInfo, "key."+op.String(), limit, key, usage(before), usage(after))
 }
@@ -140,15 +140,15 @@ func (l Log) RestoredAll(op bucket.Op, limit string, keys int, erased int64, com
 
 func usage(a *node.Answer) string {
 	switch {
-	case a.Degraded: // the owner may have got the request nevertheless
+	case a.Degraded: // the key's owner did not respond, so the reset or unlock may or may not have been applied
 		return "unknown"
 	case a.Unlimited:
 		return "unlimited"
 	case a.LockedFor > 0 && a.Kind == node.Quota:
 		return fmt.Sprintf("used %d of %d, %s", a.Used, a.Burst, describeLock(a))
-	case a.LockedFor > 0: // Remaining is 0, even if the bucket has refilled
+	case a.LockedFor > 0: // omit the usage: a locked key reports 0 remaining tokens, even if its bucket has refilled
 		return describeLock(a)
-	case a.Limit == node.InlineLimit: // the request does not have the parameters of the bucket
+	case a.Limit == node.InlineLimit: // an inline limit's capacity comes with each check, so a reset does not know it
 		return "full in " + a.ResetAfter.Round(time.Millisecond).String()
 	}
 	return fmt.Sprintf("used %d of %d", max(a.Used, a.Burst-a.Remaining), a.Burst)
@@ -163,12 +163,13 @@ func describeLock(a *node.Answer) string {
 	return "locked out for " + left
 }
 
-// Discarded records that an operator has given up billed usage of a limit. The edit or the reset has its own line.
+// Discarded records that an operator has agreed to erase usage that a limit kept for billing. The edit or reset that
+// erases it is logged separately.
 func (l Log) Discarded(limit string) {
 	l.write(slog.LevelInfo, "usage.discard", slog.String("limit", limit))
 }
 
-// GapAccepted records that an operator has accepted a gap in usage reports, which has a cause such as "lost".
+// GapAccepted records that an operator has acknowledged a time span in which usage reports may lack checks (a gap).
 func (l Log) GapAccepted(id, cause, node string, from, to time.Time, reason string) {
 	l.write(slog.LevelInfo, "gap.accept", slog.String("gap", id), slog.String("cause", cause), optional("node", node),
 		slog.Time("from", from), slog.Time("to", to), slog.String("reason", reason))
