@@ -9,8 +9,8 @@ import (
 	"github.com/tokenring/tokenring/node/report"
 )
 
-// Repeats is how many checks of a caller must be refused before that needs action. A misconfigured service keeps
-// trying, whereas a port scanner does not.
+// Repeats is how many checks of a caller must be refused before tokenring doctor fails because of it. A misconfigured
+// service keeps trying, whereas a port scanner does not.
 const Repeats = 10
 
 // MaxCallers is how many refused callers a finding names.
@@ -45,7 +45,8 @@ func Remedy(reason string) string { return cmp.Or(remedies[reason], "See the nod
 // OfRefused returns one finding about the refused callers of all nodes, which are given by node id. If some were
 // refused repeatedly, it is a Fault that names only those. Otherwise it is a Hint.
 func OfRefused(byNode map[string][]report.RefusedCaller) (found Findings) {
-	// Sum over the nodes, since a client spreads its checks. Skip each node's first refusal, since a scanner visits every node once.
+	// Sum each caller's refusals over all nodes, since a client spreads its checks. Skip the first one on each node, or a
+	// port scanner that visits every node once would look like a misconfigured service.
 	repetitions := map[string]int{}
 	level := Hint
 	isService := func(c report.RefusedCaller) bool { return 1+repetitions[nameOf(c)] >= Repeats }

@@ -38,11 +38,11 @@ type Level int
 
 // The levels.
 const (
-	Fault   Level = iota // doctor fails, and the log warns
-	Doubt                // it may be intended: doctor notes it, and the log warns
-	Default              // a default that is unfit for production: doctor fails, and the log informs
-	Hint                 // doctor notes it, and the log informs
-	Outage               // doctor fails, and the log has an error
+	Fault   Level = iota // a misconfiguration or failure: tokenring doctor fails, and the node logs a warning
+	Doubt                // possibly intended: doctor prints a note, and the node logs a warning
+	Default              // a default that is unfit for production: doctor fails, and the node logs at info level
+	Hint                 // advice: doctor prints a note, and the node logs at info level
+	Outage               // doctor fails, and the node logs an error
 )
 
 // A Finding is a problem with its remedy.
@@ -52,10 +52,10 @@ type Finding struct {
 	Text, Do string
 }
 
-// NeedsAction reports whether the finding fails its check.
+// NeedsAction reports whether the finding makes tokenring doctor fail.
 func (f Finding) NeedsAction() bool { return f.Level != Doubt && f.Level != Hint }
 
-// Findings are the result of a rule.
+// Findings are the problems that one of this package's Of functions has found.
 type Findings []Finding
 
 func (found *Findings) add(check string, level Level, do, format string, args ...any) {

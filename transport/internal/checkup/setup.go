@@ -18,17 +18,17 @@ type Setup struct {
 	NamelessCert  bool `json:"nameless_cert,omitempty"`   // its certificate for clients has no DNS name and no IP address
 	NonServerCert bool `json:"non_server_cert,omitempty"` // that certificate's extended key usage lacks serverAuth
 
-	Tokens uint32 `json:"tokens,omitempty"` // the digest of its tokens; 0 without any
+	Tokens uint32 `json:"tokens,omitempty"` // a hash of the node's bearer tokens, to compare between nodes; 0 without any
 
 	AnyProxy bool `json:"any_proxy,omitempty"` // every address is a trusted proxy
 
 	Data  bool `json:"data,omitempty"`  // it has --data
-	Seeds int  `json:"seeds,omitempty"` // different addresses in --join
+	Seeds int  `json:"seeds,omitempty"` // the number of distinct addresses in --join
 
 	ProtectUsage *bool `json:"protect_usage,omitempty"` // nil from a release that lacks the setting
-	Bills        bool  `json:"bills,omitempty"`         // it has a billed quota
+	Bills        bool  `json:"bills,omitempty"`         // the node has a quota whose usage is kept for billing
 
-	Warnings []string `json:"warnings,omitempty"` // about its flags and files, as it has logged them
+	Warnings []string `json:"warnings,omitempty"` // the warnings that the node has logged about its flags and files
 
 	RedisError  string `json:"redis_error,omitempty"`  // why Redis has not responded just now
 	RedisEvicts bool   `json:"redis_evicts,omitempty"` // a Redis server evicts keys when it is full
@@ -88,7 +88,8 @@ func (found *Findings) onSecurity(all Setups) {
 			"so a caller with one TLS setting fails on some nodes.", with, without)
 	case len(ports) > 0:
 		level := Default
-		if slices.Contains(ports, "--admin") { // not a default, and it exposes the tokens of operators
+		if slices.Contains(ports, "--admin") {
+			// Worse than a client port: the admin port is not exposed by default, and carries operators' tokens.
 			level = Fault
 		}
 		found.add(ClientTLS, level, addTLS+" "+onPrivateNetwork, "Keys and tokens reach %s in plain text (%s).",
@@ -152,7 +153,7 @@ func (found *Findings) onRedis(all Setups, isBackend bool) {
 }
 
 // onProtection recommends --protect-usage, and warns if only some nodes have it. A node of an earlier release cannot have
-// it, and must not stop a rolling upgrade.
+// it, which is only a hint, so that tokenring doctor passes during a rolling upgrade.
 func (found *Findings) onProtection(all Setups) {
 	with := all.Where(func(s Setup) bool { return s.ProtectUsage != nil && *s.ProtectUsage })
 	without := all.Where(func(s Setup) bool { return s.ProtectUsage != nil && !*s.ProtectUsage })

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	clockTolerance = 10 * time.Second // the same threshold as between nodes, and in the alert TokenringClockWrong
+	clockTolerance = 10 * time.Second // the allowed offset of a node's clock; the same as between nodes and in the alert TokenringClockWrong
 	// operatorTolerance is the allowed offset from the clock of tokenring doctor. It includes the latency of the request.
 	operatorTolerance = 30 * time.Second
 	synchronize       = "Synchronize the clocks of both sides, for example with NTP: either can be the wrong one."
@@ -47,7 +47,7 @@ func describeOffset(ahead time.Duration) string {
 	return ahead.Round(time.Second).String() + " ahead of"
 }
 
-// OfEvictingRedis describes a Redis with an eviction policy. The subject begins the sentence.
+// OfEvictingRedis warns that a Redis server evicts keys when it is full. subject names the server at the start of the message.
 func OfEvictingRedis(subject string) (found Findings) {
 	found.add(Redis, Fault, "Set maxmemory-policy to noeviction, and watch its memory.",
 		"%s evicts keys when it is full, and an evicted bucket loses its usage.", subject)
@@ -64,7 +64,7 @@ func OfDrift(node string, others []string) (found Findings) {
 	return found
 }
 
-// OfHeadroom reports stores that are nearly full, or would be after a failover. flag names the bound to raise.
+// OfHeadroom reports bucket stores that are nearly full, or would be after a failover. flag names the bound to raise.
 func OfHeadroom(nodes string, load, failoverLoad float64, flag string) (found Findings) {
 	switch raise := "Raise " + flag + " or add nodes."; {
 	case !report.LacksHeadroom(load, failoverLoad):
