@@ -12,8 +12,8 @@ import (
 
 // A cursor says which events a consumer has read. Any node can continue from it.
 type cursor struct {
-	since int64               // Query.Since of the first request, for nodes that missed it; Unix milliseconds
-	runs  map[uint64]position // by incarnation of a node
+	since int64               // Query.Since of the first page, in Unix milliseconds; it also applies to later pages
+	runs  map[uint64]position // read positions, by incarnation (the id of one process of a node)
 }
 
 // A position is how far a consumer has read the events of one run (process) of a node.
@@ -30,7 +30,8 @@ const (
 
 var errCursor = errors.New("cursor: it is damaged or not from this route: expected the next_cursor of an earlier response, or none")
 
-// forget drops the runs that were last seen before the given hour, and the oldest ones beyond mostPositions.
+// forget bounds the size of the cursor. It drops the read positions for node processes that were last seen before hour,
+// and keeps at most the mostPositions newest.
 func (c *cursor) forget(hour int64) {
 	boots := slices.Collect(maps.Keys(c.runs))
 	sort.Slice(boots, func(i, j int) bool { return c.runs[boots[i]].hour > c.runs[boots[j]].hour })

@@ -72,7 +72,7 @@ type Event struct {
 	Reason     string    `json:"reason,omitempty"`
 	Shadow     *bool     `json:"shadow,omitempty"`
 	Cost       int64     `json:"cost,omitempty"`       // cost of the first denied check
-	Burst      *int64    `json:"burst,omitempty"`      // as in the response to the check
+	Burst      *int64    `json:"burst,omitempty"`      // the limit's capacity, as reported to the denied client
 	Parameters string    `json:"parameters,omitempty"` // such as "rate 10/s, burst 20"
 
 	Until time.Time `json:"until,omitzero"` // the end of a lockout, or the initial end of a pause
@@ -81,34 +81,34 @@ type Event struct {
 	Percent int    `json:"percent,omitempty"`
 	Used    int64  `json:"used,omitempty"`
 	Quota   int64  `json:"quota,omitempty"`
-	Period  string `json:"period,omitempty"` // as in the response to the check
+	Period  string `json:"period,omitempty"` // the quota period in which the threshold was reached
 }
 
 // A record is an Event in memory. Times are Unix milliseconds.
 type record struct {
-	// A repeated denial touches only these, which share a cache line.
+	// Merging a repeated denial into the record touches only the first fields, so they are grouped in one cache line.
 	time    int64
 	last    int64 // time of the last denial; equal to time for other types
 	count   int64
 	sealed  bool // a consumer has read past the record, so it must not change
 	shadow  bool
-	reason  uint8 // index of reasons
+	reason  uint8 // why the check was denied, as an index into reasons
 	percent int16
 
 	id    uint64 // the store's sequence number when the record was added
-	seq   uint64 // sequence number for cursors; 0 while the record is held back: see record.isDue
+	seq   uint64 // position in the feed; 0 while the record is hidden from polling consumers: see record.isDue
 	fold  uint64 // hash by which repeated denials are merged; the key in store.open
-	since int64  // start of the series of denials, if a consumer has read an earlier record of it; otherwise 0
+	since int64  // when the key's denials began, if a consumer has read an earlier record of them; otherwise 0
 
 	key, plan string
-	text      string // Parameters or Period
+	text      string // Event.Parameters of a denial, or Event.Period of a threshold
 	burst     int64
-	amount    int64 // Cost, Until or Used
+	amount    int64 // Event.Cost of a denial, Event.Until of a lockout or pause, or Event.Used of a threshold
 }
 
 func timeOf(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
 
-// event returns the record without its id and its node.
+// event converts the record to an Event, leaving ID and Node empty.
 func (r *record) event(s *stream) Event {
 	e := Event{Type: s.kind, Time: timeOf(r.time), Limit: s.limit, Key: r.key, Plan: r.plan}
 	switch s.kind {

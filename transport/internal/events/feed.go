@@ -23,13 +23,13 @@ const MaxPage = 1000
 // A Query selects events. Zero values select all.
 type Query struct {
 	Limit string
-	Keys  []string // alternative forms of one key
+	Keys  []string // spellings of one key, such as plain and hashed; any of them matches
 	Types []Type
 	Since time.Time // omits events that ended earlier; ignored with a Cursor
-	Most  int       // up to MaxPage
+	Most  int       // the page size, up to MaxPage
 
 	Cursor string
-	// Newest returns the latest events first, and no cursor. It shows denials that are still being counted.
+	// Newest returns the latest events first, and no cursor. The Count of a returned denial may still grow.
 	Newest bool
 }
 
@@ -40,7 +40,7 @@ type Page struct {
 	More       bool    `json:"more"` // further events can be read at once
 	Complete   bool    `json:"complete"`
 	Gaps       []Gap   `json:"gaps"`
-	// Begins is the time before which no node has events, because of their retention or their start.
+	// Begins is the time before which no node has events: earlier ones have expired, or the nodes had not started yet.
 	Begins time.Time `json:"begins"`
 }
 
@@ -60,14 +60,14 @@ type GapReason string
 
 // The reasons for a gap.
 const (
-	Dropped     GapReason = "dropped"     // for lack of memory
-	Expired     GapReason = "expired"     // before the cursor reached them
-	Unreachable GapReason = "unreachable" // the cursor gets them when the node responds again
-	Departed    GapReason = "departed"    // the node has ended, and is not back with its events
+	Dropped     GapReason = "dropped"     // the node had no memory left for the events
+	Expired     GapReason = "expired"     // the events passed their retention before the consumer read them
+	Unreachable GapReason = "unreachable" // a node did not respond; a later page has its events once it does
+	Departed    GapReason = "departed"    // a node has stopped, and no restart has restored its events
 	Off         GapReason = "off"
 )
 
-// Read returns events of all nodes. The error is about the query.
+// Read returns events of all nodes. It fails only if the query is invalid.
 func (l *Log) Read(ctx context.Context, q Query) (Page, error) {
 	c, r, err := l.prepare(&q)
 	if err != nil {
@@ -109,7 +109,8 @@ func (l *Log) prepare(q *Query) (c cursor, r request, err error) {
 		c.since = max(q.Since.UnixMilli(), 0)
 	}
 	r = request{Limit: q.Limit, Types: q.Types, Since: c.since, Newest: q.Newest, Follows: q.Cursor != "", After: map[uint64]uint64{}}
-	r.Most = min(q.Most, max(3*MaxPage/len(l.config.Cluster.Members()), 50)) // a smaller share per node in a large cluster, since the surplus is discarded
+	// Request fewer events per node in a large cluster: only one page is kept.
+	r.Most = min(q.Most, max(3*MaxPage/len(l.config.Cluster.Members()), 50))
 	for _, key := range q.Keys {
 		r.Keys = append(r.Keys, xxhash.Sum64String(key))
 	}
@@ -119,8 +120,8 @@ func (l *Log) prepare(q *Query) (c cursor, r request, err error) {
 	return c, r, nil
 }
 
-// absences returns a gap for each node or run whose events are missing from the replies, and updates the cursor. A run
-// that has ended is reported only once per cursor.
+// absences returns a Gap for each unreachable or stopped node, whose events the replies lack. It marks stopped processes
+// in the cursor, so that the consumer is told of each only once.
 func (c *cursor) absences(result *survey.Result[reply], now time.Time, retention time.Duration) (gaps []Gap) {
 	known := map[uint64]bool{}
 	mark := func(boot uint64, gone bool) {
@@ -146,7 +147,7 @@ func (c *cursor) absences(result *survey.Result[reply], now time.Time, retention
 		}
 		mark(d.Boot, true)
 	}
-	if result.Missing != nil { // an unreachable node may have the events of any run, so keep all positions
+	if result.Missing != nil { // an unreachable node may have restored a stopped process's events, so report no more losses yet
 		for boot, p := range c.runs {
 			if !p.gone {
 				mark(boot, false)
@@ -181,7 +182,7 @@ func (p *Page) addNewest(all []survey.Replied[reply], most int) {
 
 // addNext merges the events of all nodes by time, keeps those of each node in their order, and moves the cursor.
 func (p *Page) addNext(all []survey.Replied[reply], most int, c *cursor) {
-	taken := make([]int, len(all)) // by node
+	taken := make([]int, len(all)) // how many events of each node's reply are on the page
 	left := func(node int) []entry { return all[node].Reply.Entries[taken[node]:] }
 	for len(p.Events) < most {
 		next := -1
@@ -196,7 +197,7 @@ func (p *Page) addNext(all []survey.Replied[reply], most int, c *cursor) {
 		p.Events = append(p.Events, left(next)[0].Event)
 		taken[next]++
 		if len(left(next)) == 0 && all[next].Reply.More {
-			break // this node's next event may be earlier than those of the others
+			break // this node has unfetched events, which may be older than the other nodes' next ones
 		}
 	}
 	for node := range all {
@@ -209,7 +210,7 @@ func (p *Page) addNext(all []survey.Replied[reply], most int, c *cursor) {
 		for i, run := range r.Runs {
 			at := c.runs[run.Boot]
 			at.seq = max(at.seq, min(upTo, run.Head))
-			at.gone = i < len(r.Runs)-1 && at.seq >= run.Head // the run has ended and was read completely, so its absence is no gap
+			at.gone = i < len(r.Runs)-1 && at.seq >= run.Head // a stopped process whose events were all read is not reported as missing
 			c.runs[run.Boot] = at
 		}
 	}

@@ -1,7 +1,7 @@
 package events
 
-// latest indexes the latest denial of each key and reason, by record.fold. In a flood of new keys nearly every lookup
-// misses, so a one-hash Bloom filter that fits in the CPU cache comes first. The zero value is empty.
+// latest indexes the latest denial of each key and reason, so that repeats can be merged into it. In a flood of new keys
+// nearly every lookup misses, so a one-hash Bloom filter that fits in the CPU cache comes first. The zero value is empty.
 type latest struct {
 	records map[uint64]*record
 	maybe   *[1 << 12]uint64 // the Bloom filter; sweep clears the bits of removed records

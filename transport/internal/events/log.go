@@ -20,10 +20,10 @@ type Config struct {
 	Node      string
 	Boot      uint64
 	Retention time.Duration // 0 records nothing
-	Bytes     int64         // of memory, at most MaxBytes
+	Bytes     int64         // the memory budget, at most MaxBytes
 	Limits    func() *limits.Set
 	Cluster   *survey.Cluster
-	Logged    []Type // these are also written to Logger
+	Logged    []Type // the types of events that are also written to Logger
 	Logger    *slog.Logger
 	Metrics   prometheus.Registerer
 }
@@ -32,15 +32,15 @@ type Config struct {
 type Log struct {
 	config Config
 	topic  *survey.Topic[request, reply]
-	// outdated holds a signal for Outdated.
+	// outdated signals that the events file in the data directory must be rewritten.
 	outdated chan struct{}
 
 	mu      sync.Mutex // guards what follows
 	store   *store
 	runs    []run           // earlier processes of this node whose events were restored, oldest first
-	begins  time.Time       // the start of the first of all these runs
-	refused *[1024]uint64   // record.fold of denials that were recently dropped, indexed by its high bits
-	secret  map[string]bool // limits whose keys are all digests
+	begins  time.Time       // when recording began, in this process or in a restored one
+	refused *[1024]uint64   // hashes of denials recently dropped for lack of memory, indexed by their high bits
+	secret  map[string]bool // the limits with secret keys whose stored events already have hashed keys
 }
 
 // A run is one process of a node. The sequence numbers of its events continue those of the previous run, and end at Head.
@@ -53,7 +53,8 @@ type run struct {
 const (
 	surveyTimeout = 2 * time.Second
 	expireEvery   = time.Minute
-	// runSlack is how much longer than its events a run is remembered, since other nodes notice its end later.
+	// runSlack is how long a stopped process of this node is remembered after its events have expired. Other nodes notice
+	// the stop later, and would otherwise report those events as lost.
 	runSlack = time.Hour
 )
 
@@ -111,7 +112,7 @@ func (l *Log) expire() {
 	l.conceal()
 }
 
-// conceal replaces the keys of limits that have become secret with their digests. It needs the lock.
+// conceal hashes the keys in stored events whose limit now declares its keys secret. The caller holds l.mu.
 func (l *Log) conceal() {
 	set, secret := l.config.Limits(), map[string]bool{}
 	for limit := range l.store.streams {
@@ -126,7 +127,7 @@ func (l *Log) conceal() {
 	l.secret = secret
 }
 
-// FollowLimits has to be called after the limits have changed.
+// FollowLimits hashes the stored keys of limits that now declare their keys secret. Call it after each change of the limits.
 func (l *Log) FollowLimits() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

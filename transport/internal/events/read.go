@@ -13,7 +13,7 @@ import (
 // A request selects events. Zero values select all.
 type request struct {
 	Limit string   `json:"limit,omitempty"`
-	Keys  []uint64 `json:"keys,omitempty"` // hashes, since an operator may have typed a credential
+	Keys  []uint64 `json:"keys,omitempty"` // hashes of the keys to match, since a key may be a credential
 	Types []Type   `json:"types,omitempty"`
 	Since int64    `json:"since,omitempty"` // Unix milliseconds
 	Most  int      `json:"most"`
@@ -26,7 +26,7 @@ type request struct {
 type reply struct {
 	Retention int64     `json:"retention"` // milliseconds; 0 if events are off
 	Begins    time.Time `json:"begins"`
-	Runs      []run     `json:"runs"` // the current run comes last
+	Runs      []run     `json:"runs"` // the node's processes whose events it has; the current one comes last
 	Entries   []entry   `json:"entries"`
 	More      bool      `json:"more,omitempty"`
 	Gaps      []Gap     `json:"gaps,omitempty"`
@@ -37,7 +37,7 @@ type entry struct {
 	Seq uint64 `json:"seq"`
 }
 
-// mostLosses bounds the gaps in the reply of one node.
+// mostLosses is the maximum number of notices about dropped events in the reply of one node.
 const mostLosses = 20
 
 func (q *request) selects(st *stream) bool {
@@ -48,7 +48,7 @@ func (q *request) selectsType(kind Type) bool {
 	return q.Types == nil || slices.Contains(q.Types, kind)
 }
 
-// A found is a record with its stream.
+// A found is an event that matches a request. Its stream gives its limit and type.
 type found struct {
 	*record
 	stream *stream
@@ -117,15 +117,15 @@ func (l *Log) scan(q *request, after uint64, now int64, yield func(found)) {
 	}
 }
 
-// number gives a held-back record its sequence number, which makes it visible to cursors.
+// number assigns a sequence number to a record that has none yet, which makes it visible to polling consumers.
 func (s *store) number(g *group, r *record) {
 	r.seq = s.next()
 	g.newest, g.held = r.seq, g.held-1
 }
 
-// isDue reports whether a held-back record may be shown to polling consumers. A record is held back if it continues a
-// series of denials that they have read, since each poll would otherwise start a new event. The delay is a quarter of
-// the age of the series, up to foldFor.
+// isDue reports whether a delayed denial record may now be shown to polling consumers. A record cannot change once it was
+// read, so a key that is denied continuously would produce a new event per poll. Its next record is therefore delayed by
+// a quarter of the time for which the denials have lasted, up to foldFor.
 func (r *record) isDue(now int64) bool {
 	return now < r.time || now-r.time >= min((r.time-r.since)/4, foldFor)
 }

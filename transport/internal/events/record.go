@@ -16,7 +16,8 @@ import (
 // foldFor is the longest time over which repeated denials are merged into one event, in milliseconds.
 const foldFor = 10 * minuteMS
 
-// Answered records the denials among the answers. Peeks and dry runs deny nobody, and a charge is for a request that was served.
+// Answered records the denials among the answers. It skips peeks and dry runs, which block no request, and charges, which
+// report the cost of a request that was already served.
 func (l *Log) Answered(checks []node.Check, answers []node.Answer) {
 	denied := func(i int) bool {
 		a := &answers[i]
@@ -54,7 +55,7 @@ func (l *Log) Answered(checks []node.Check, answers []node.Answer) {
 	}
 }
 
-// reasonOf returns an index of reasons.
+// reasonOf returns why a check was denied, as an index into reasons.
 func reasonOf(c *node.Check, a *node.Answer) uint8 {
 	switch {
 	case a.BannedFor != 0:
@@ -71,7 +72,8 @@ func reasonOf(c *node.Check, a *node.Answer) uint8 {
 	return exhausted
 }
 
-// deny counts one denial, and returns its record if that is new. It needs the lock.
+// deny records one denial. It returns the new record, or nil if the denial was merged into an earlier one or dropped for
+// lack of memory. The caller holds l.mu.
 func (l *Log) deny(st *stream, c *node.Check, a *node.Answer, now int64) *record {
 	s := l.store
 	reason := reasonOf(c, a)
@@ -122,7 +124,7 @@ func foldOf(st *stream, c *node.Check, a *node.Answer, reason uint8, shadow bool
 	if shadow {
 		fold++
 	}
-	if a.Kind != node.Quota { // a quota's FillTime varies with the length of the period
+	if a.Kind != node.Quota { // FillTime tells rates apart; for a quota it changes with the period's length, and would split events
 		fold = fold*odd + uint64(a.FillTime)
 	}
 	return fold
@@ -140,7 +142,8 @@ func (l *Log) wasRefused(fold uint64) bool {
 	return was
 }
 
-// describe adds the parameters to a denial, and conceals its key if the limit has become secret since the check began.
+// describe adds the limit's parameters to a denial record. It also hashes the key if the limit has declared its keys
+// secret since the check began.
 func (l *Log) describe(r *record, limit string, c *node.Check) {
 	if c.Inline {
 		r.text = roundDurations.Replace(inlineParameters(c.Rule))
@@ -178,7 +181,8 @@ func inlineParameters(l bucket.Limit) string {
 	return fmt.Sprintf("rate %d/%v, burst %d", tokens, per, l.Burst())
 }
 
-// Decided records the lockout or the pause that a take has begun. It skips limits in shadow mode, where neither is enforced.
+// Decided records the lockout or the pause that a check has triggered for its key. It skips limits in shadow mode, where
+// neither is enforced.
 func (l *Log) Decided(rule *limits.Rule, plan string, t *bucket.Take, o *bucket.Outcome) {
 	if !o.LockBegan || rule.Shadow {
 		return
@@ -195,7 +199,7 @@ func (l *Log) Reached(limit, key, plan string, percent int, quota int64, usage b
 	l.add(limit, Threshold, &record{key: key, plan: plan, percent: int16(percent), amount: usage.Used, burst: quota, text: usage.Period.String()})
 }
 
-// add records a lockout, a pause or a threshold. It is logged even if it is not kept.
+// add records a lockout, pause or threshold event. Types in Config.Logged are logged even if the feed is off or full.
 func (l *Log) add(limit string, kind Type, r *record) {
 	l.mu.Lock()
 	st := l.store.stream(limit, kind)

@@ -32,11 +32,12 @@ type savedLoss struct {
 
 type saved struct {
 	entry
-	Number  uint64 `json:"number"` // record.id
+	Number  uint64 `json:"number"` // record.id, saved so that the event keeps its ID after a restart
 	Flooded bool   `json:"flooded,omitempty"`
 }
 
-// Running returns the records of the file while the node runs. They have to be written again after each signal of Outdated.
+// Running returns what the events file should contain while the node runs: the events of earlier processes, and a marker
+// by which the next start detects a crash. Write it again after each signal of Outdated.
 func (l *Log) Running() [][]byte {
 	h := header{Running: l.config.Boot, Departed: l.config.Cluster.Departures()}
 	l.mu.Lock()
@@ -52,7 +53,7 @@ func (l *Log) Running() [][]byte {
 	return l.encode(h)
 }
 
-// Outdated signals that the file has events that have expired, or keys of a limit that has become secret.
+// Outdated signals that the events file must be rewritten, because it has expired events, or plain keys that are now secret.
 func (l *Log) Outdated() <-chan struct{} { return l.outdated }
 
 func (l *Log) outdate() {
@@ -62,10 +63,10 @@ func (l *Log) outdate() {
 	}
 }
 
-// Save returns the records of the file for a node that has given its last response.
+// Save returns the contents of the events file at shutdown. Call it after the node has sent its last response.
 func (l *Log) Save() [][]byte {
 	if l.config.Retention == 0 {
-		return l.Running() // the events of this run are missing, as after a crash
+		return l.Running() // recording is off, so leave the crash marker: the next start then reports missing events
 	}
 	h := header{Departed: append(l.config.Cluster.Departures(), l.config.Cluster.Others()...)}
 	l.mu.Lock()
@@ -76,7 +77,7 @@ func (l *Log) Save() [][]byte {
 	return l.encode(h)
 }
 
-// numberHeld gives all held-back records their sequence numbers.
+// numberHeld assigns sequence numbers to all records that are still hidden from polling consumers, so that they can be saved.
 func (s *store) numberHeld() {
 	for i := range s.pools {
 		for _, g := range s.pools[i].groups {
@@ -89,14 +90,15 @@ func (s *store) numberHeld() {
 	}
 }
 
-// encode returns the records of the file: h, and then the events of h.Runs. The caller holds l.mu.
+// encode returns the contents of the events file: h, then the events of the processes in h.Runs. The caller holds l.mu.
 func (l *Log) encode(h header) [][]byte {
 	var head uint64
 	if n := len(h.Runs); n > 0 {
 		head = h.Runs[n-1].Head
 	}
 	s, all := l.store, [][]byte{nil}
-	h.Begins = timeOf(max(l.begins.UnixMilli(), l.horizon(time.Now().UnixMilli()))) // the next run may have a longer retention
+	// A restart with a longer retention must not claim to cover expired events.
+	h.Begins = timeOf(max(l.begins.UnixMilli(), l.horizon(time.Now().UnixMilli())))
 	h.Expired = map[Type]uint64{}
 	for i, kind := range types {
 		h.Expired[kind] = min(s.pools[i].expired, head)
@@ -169,7 +171,7 @@ func decode(records [][]byte) (h header, events []saved, err error) {
 	if h.Events != len(records)-1 || h.Running == 0 && len(h.Runs) == 0 {
 		return h, nil, errors.New("records are missing")
 	}
-	unknown := func(kind Type) bool { return !slices.Contains(types[:], kind) } // written by a later release
+	unknown := func(kind Type) bool { return !slices.Contains(types[:], kind) } // event types from a later release are skipped
 	h.Losses = slices.DeleteFunc(h.Losses, func(l savedLoss) bool { return unknown(l.Type) })
 	events = make([]saved, len(records)-1)
 	for i := range events {

@@ -15,32 +15,33 @@ const (
 	minuteMS    = 60_000
 	floodWeight = 16
 
-	// Memory per record and per group, excluding strings. A record also has a pointer in its group, and may have an entry in store.open.
+	// Estimated bytes per event record and per group of records, excluding strings. recordBytes adds up the struct, the
+	// pointer in its group and an entry in the index store.open.
 	recordBytes = 128 + 16 + 48
 	groupBytes  = 96
 )
 
-// A pool has the records of one type.
+// A pool has the events of one type, such as denials, within that type's memory budget.
 type pool struct {
 	budget, bytes int64
 	groups        []*group // the oldest first
-	expired       uint64   // the highest seq that has outlived the retention
-	dropped       int64    // records, for metrics
+	expired       uint64   // the highest sequence number of an expired event
+	dropped       int64    // how many events were dropped for lack of memory, for metrics
 }
 
-// A stream stands for the events of one type and one limit.
+// A stream is the state that the events of one type and one limit share.
 type stream struct {
 	limit   string
 	kind    Type
 	seed    maphash.Seed
 	pool    *pool
-	current [2]*group // the groups of the latest minute, by lane
+	current [2]*group // the latest minute's records, in two groups: see lane
 	lost    loss
-	used    int64 // when it last got or lost a record
+	used    int64 // when an event was last added or dropped, in Unix milliseconds
 }
 
-// A lane selects one of a minute's two groups. In a flood, keys that are denied repeatedly get their own group, since
-// they are more likely to be customers.
+// A lane selects one of the two groups that store a limit's denials of one minute. Denials go to anyKey until a flood fills it.
+// After that, only keys that are denied repeatedly are stored, in repeatedKey: they are more likely to be real customers.
 type lane int
 
 const (
@@ -48,7 +49,7 @@ const (
 	repeatedKey
 )
 
-// A loss describes records that were dropped.
+// A loss is the time range of events that were dropped for lack of memory.
 type loss struct {
 	From int64  `json:"from"`
 	To   int64  `json:"to"`
@@ -60,8 +61,8 @@ type group struct {
 	minute  int64
 	records []*record // the oldest first
 	bytes   int64
-	newest  uint64 // the highest seq
-	held    int    // how many records have no seq yet
+	newest  uint64 // the highest sequence number among the records
+	held    int    // how many records have no sequence number yet, which hides them from polling consumers
 	flooded bool
 }
 
@@ -86,7 +87,8 @@ func newStore(budget int64) *store {
 	return s
 }
 
-// sixteenths has the part of the memory that each of types gets. Pauses need little, since only trusted callers cause them.
+// sixteenths has each event type's share of the memory, in the order of types. Pause events need little, since only
+// trusted callers can pause a key.
 var sixteenths = [len(types)]int64{8, 3, 1, 4}
 
 func (s *store) setBudget(bytes int64) {
@@ -110,7 +112,7 @@ func (s *store) stream(limit string, kind Type) *stream {
 	return &all[slices.Index(types[:], kind)]
 }
 
-// refuses reports whether a lane is known to take no more records in this minute.
+// refuses reports whether this minute's group of records for l has overflowed, so that further events for it are dropped.
 func (st *stream) refuses(l lane, now int64) bool {
 	g := st.current[l]
 	return g != nil && g.flooded && g.minute == now/minuteMS
@@ -129,7 +131,7 @@ func (s *store) add(st *stream, l lane, r *record) bool {
 		g = &group{stream: st, minute: r.time / minuteMS}
 		st.current[l] = g
 	}
-	// Cap the share of a single minute, so that a flood leaves room for the next.
+	// Cap the memory for one limit's events of one minute, so that a flood of denials leaves room for later minutes.
 	if most := p.budget / [...]int64{anyKey: 2, repeatedKey: 8}[l]; g.bytes+size > most && st.kind != Threshold {
 		g.flooded = true
 	}
@@ -170,7 +172,7 @@ func (p *pool) victim() *group {
 	return victim
 }
 
-// evict drops an eighth of a group at once, to amortize the search for a victim.
+// evict drops an eighth of a group's events at once, so that the search for a group to evict from runs less often.
 func (s *store) evict(g *group) {
 	n := (len(g.records) + 7) / 8
 	gone, kept := g.records[len(g.records)-n:], g.records[:len(g.records)-n]
@@ -190,7 +192,7 @@ func (s *store) evict(g *group) {
 }
 
 // release removes a record from the memory accounting and from s.open. It returns the sequence number under which to
-// report the loss, which is a new one if the record was held back.
+// report the loss, which is a new one if the record had none yet.
 func (s *store) release(g *group, r *record) (seq uint64) {
 	g.bytes, g.stream.pool.bytes = g.bytes-r.bytes(), g.stream.pool.bytes-r.bytes()
 	s.open.remove(r)
@@ -206,7 +208,7 @@ func (s *store) next() uint64 {
 	return s.seq
 }
 
-// lose notes that a record was dropped, or was not stored.
+// lose records that an event was dropped for lack of memory, so that the feed can report its time range as incomplete.
 func (st *stream) lose(from, to int64, seq uint64) {
 	if st.lost.Seq == 0 {
 		st.lost.From = from
@@ -215,7 +217,7 @@ func (st *stream) lose(from, to int64, seq uint64) {
 	st.pool.dropped++
 }
 
-// expire drops the groups whose events all ended before the given time, and prunes s.open.
+// expire drops the groups whose events all ended before the given time, and prunes the index of recent denials.
 func (s *store) expire(before, now int64) {
 	for i := range s.pools {
 		p := &s.pools[i]
@@ -245,7 +247,7 @@ func (s *store) expire(before, now int64) {
 	s.open.sweep(now)
 }
 
-// rekey replaces the keys of a limit.
+// rekey replaces the key k of each stored event of a limit with key(k).
 func (s *store) rekey(limit string, key func(string) string) {
 	for i := range s.pools {
 		p := &s.pools[i]
