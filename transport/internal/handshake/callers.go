@@ -14,11 +14,14 @@ const (
 	promptly = 2 * time.Second
 	// servedFor is how long an address is assumed to accept the certificate after it has sent a request.
 	servedFor = 10 * time.Second
-	// mostSpares is how many unused connections a working pool may drop at once, as when its process exits.
+	// mostSpares is how many unused connections a client that also sends requests may close abruptly, as its connection
+	// pool does at exit. Further ones are reported as failed handshakes.
 	mostSpares = 32
-	// mostTimeouts is how many handshakes a working caller may break off within servedFor.
+	// mostTimeouts is how many handshakes a client that also sends requests may abort within servedFor. Further ones are
+	// reported as failures.
 	mostTimeouts = 2
-	// mostProbes is how many connections in a second a health check may account for.
+	// mostProbes is how many unused connections per second an address may close cleanly and still pass for a health
+	// check. Further ones are reported as failed handshakes.
 	mostProbes = 3
 	// mostCallers bounds the addresses that are remembered.
 	mostCallers = 1024
@@ -31,8 +34,8 @@ type callers struct {
 }
 
 type caller struct {
-	served           time.Time // when a connection last brought its first request
-	spares           int       // how many more dropped connections are tolerated; each served one adds 1
+	served           time.Time // when a new connection from this address last sent a request
+	spares           int       // how many more abrupt closes of unused connections are tolerated; each used connection adds 1
 	closes, timeouts tally
 }
 
@@ -79,7 +82,7 @@ func (cs *callers) serve(addr netip.Addr) {
 	c.spares = min(c.spares+1, mostSpares)
 }
 
-// hangUp notes a connection that was closed without a request, and reports whether that is a failure.
+// hangUp notes a connection that was closed without a request, and reports whether it counts as a failed handshake.
 func (cs *callers) hangUp(addr netip.Addr, e ending) bool {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()

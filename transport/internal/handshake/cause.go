@@ -55,13 +55,14 @@ func (c Cause) Explain() (what, remedy string) {
 		"On the gRPC port, they and health checks also need the ALPN protocol h2."
 }
 
-// causeOf returns the cause for the error of a handshake. hasName says that the certificate has the name that was called: most
-// callers send the same alert for an unknown CA and for a wrong name.
+// causeOf returns the cause for the error of a handshake. hasName says that the certificate has the host name that the
+// caller dialed: most callers send the same alert for an unknown CA and for a wrong name.
 func causeOf(err error, hasName bool) Cause {
-	text := err.Error() // alerts have no exported type
+	text := err.Error() // crypto/tls exports no type for received TLS alerts, so match the text
 	op, _ := errors.AsType[*net.OpError](err)
 	isAlert := op != nil && op.Op == "remote error"
-	// In TLS 1.3, OpenSSL sends its alert without the encryption that Go expects by then.
+	// In TLS 1.3, an OpenSSL client that rejects the certificate sends its alert unencrypted. Go fails to decrypt it, and
+	// reports a bad MAC.
 	isUnreadableAlert := strings.HasSuffix(text, "bad record MAC")
 	isRejected := isAlert && strings.Contains(text, "certificate") || isUnreadableAlert
 	_, isStranger := errors.AsType[x509.UnknownAuthorityError](err)

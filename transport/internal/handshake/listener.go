@@ -30,15 +30,16 @@ const stray = "stray"
 
 // A Port describes a client port.
 type Port struct {
-	Name string      // the label of the metric
+	Name string      // the port's label in the metric of failed handshakes
 	TLS  *tls.Config // nil if it speaks plain text
 	// PlainOnLoopback says that loopback clients may use plain text although the port has TLS.
 	PlainOnLoopback bool
-	// OnFirst also gets the first bytes of each connection. It may be nil.
+	// OnFirst is called with the first bytes of each connection. It may be nil.
 	OnFirst func(peer net.Addr, first []byte)
 }
 
-// A Listener reports the failed handshakes of one port. Its server has to call FirstRead.
+// A Listener reports the failed handshakes of one port. The port's server must pass the result of each connection's first
+// read to FirstRead.
 type Listener struct {
 	net.Listener
 	port    Port
@@ -61,7 +62,7 @@ func (m *Monitor) Listen(l net.Listener, p Port) net.Listener {
 	return &Listener{Listener: l, port: p, monitor: m}
 }
 
-// Sniff returns a listener that only passes on the first bytes of each connection.
+// Sniff returns a listener that calls onFirst with the first bytes of each connection, and does not monitor handshakes.
 func Sniff(l net.Listener, onFirst func(peer net.Addr, first []byte)) net.Listener {
 	return &Listener{Listener: l, port: Port{OnFirst: onFirst}}
 }
@@ -75,7 +76,8 @@ func (l *Listener) Accept() (net.Conn, error) {
 	return &conn{Conn: c, owner: l}, nil
 }
 
-// A conn needs no lock, since only one goroutine reads at a time, and the handshake is a part of reading.
+// A conn tracks the TLS handshake of one connection. It needs no lock, since only one goroutine reads at a time, and the
+// handshake is a part of reading.
 type conn struct {
 	net.Conn
 	owner   *Listener
@@ -97,7 +99,7 @@ func (c *conn) Read(into []byte) (int, error) {
 	if !c.begun && n > 0 {
 		c.begin(into[:n])
 	}
-	if err == io.EOF { // so there was no close_notify, after which TLS stops reading
+	if err == io.EOF { // the caller sent no TLS close_notify: after one, the TLS layer would not have read on to EOF
 		c.dropped = !c.reset.Load()
 	}
 	return n, err
@@ -119,7 +121,7 @@ func (c *conn) Write(data []byte) (int, error) {
 
 // Begins reports whether the first bytes of a connection begin a TLS handshake.
 func Begins(first []byte) bool {
-	const handshakeRecord = 22 // no HTTP method, HTTP/2 preface or Redis command begins with it
+	const handshakeRecord = 22 // the first byte of TLS; no HTTP method, HTTP/2 preface or Redis command begins with it
 	return len(first) > 0 && first[0] == handshakeRecord
 }
 
@@ -136,7 +138,7 @@ func (c *conn) begin(first []byte) {
 	case isTLS:
 		c.pending, c.since = true, time.Now()
 	case c.peer().IsLoopback() && (p.PlainOnLoopback || bytes.HasPrefix(first, probe)):
-	case !ownRequest.Match(first): // a scanner
+	case !ownRequest.Match(first): // not a request for any API of the node, so probably a port scanner: only count it
 		c.owner.monitor.total.WithLabelValues(p.Name, stray).Inc()
 	default:
 		c.owner.fail(Plaintext, c.peer(), nil)
@@ -187,7 +189,7 @@ func NotingNames(settings *tls.Config) *tls.Config {
 	return noting
 }
 
-// hasName reports whether the certificate has the name or the address that was called.
+// hasName reports whether the node's certificate is valid for the host name or IP address that the caller dialed.
 func (c *conn) hasName() bool {
 	own, err := c.owner.port.TLS.GetCertificate(&tls.ClientHelloInfo{})
 	return err != nil || own.Leaf.VerifyHostname(cmp.Or(c.name, identity.Peer(c.LocalAddr()).Unmap().String())) == nil
@@ -206,7 +208,8 @@ func FirstRead(of net.Conn, err error) {
 	switch {
 	case err == nil:
 		c.owner.callers.serve(c.peer())
-	case errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, net.ErrClosed): // the node has ended it
+	case errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, net.ErrClosed):
+		// The node closed the connection, so this is no rejection.
 	case !isHangUp(err):
 		c.owner.fail(causeOf(err, c.hasName()), c.peer(), err)
 	case time.Since(c.since) < promptly && !c.gaveUp.Load():
@@ -216,7 +219,7 @@ func FirstRead(of net.Conn, err error) {
 
 func (c *conn) hangUp(completed bool) {
 	cause := Closed
-	if c.name != "" && !c.hasName() { // without SNI, the caller may expect any name
+	if c.name != "" && !c.hasName() { // without SNI, the name that the caller expects is unknown
 		cause = WrongName
 	}
 	if c.owner.callers.hangUp(c.peer(), ending{cause: cause, completed: completed, dropped: c.dropped}) {

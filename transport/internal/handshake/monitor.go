@@ -23,13 +23,14 @@ import (
 )
 
 const (
-	// quietAfter is for how long a failure is reported, and how long the log waits before it repeats a warning.
+	// quietAfter is how long Recent lists a failed handshake, and how long the log waits before it repeats a warning.
 	quietAfter = time.Minute
-	// countedMinutes is how far back failures are counted, so that a caller with little traffic adds up too.
+	// countedMinutes is how many minutes of failed handshakes Recent sums, so that even an infrequent caller reaches a
+	// notable count.
 	countedMinutes = 5
 )
 
-// A Monitor has the failures of all ports of a node. It is safe for concurrent use.
+// A Monitor records the failed TLS handshakes of all ports of a node. It is safe for concurrent use.
 type Monitor struct {
 	log   *slog.Logger
 	total *prometheus.CounterVec
