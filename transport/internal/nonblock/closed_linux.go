@@ -13,7 +13,7 @@ func PeerClosed(c net.Conn) (closed bool) {
 	switch c := c.(type) {
 	case interface{ NetConn() net.Conn }:
 		return PeerClosed(c.NetConn())
-	case interface{ Raw() net.Conn }: // the PROXY protocol
+	case interface{ Raw() net.Conn }: // unwraps a connection that uses the PROXY protocol
 		return PeerClosed(c.Raw())
 	case syscall.Conn:
 		raw, err := c.SyscallConn()

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// mostBytes is the size of the largest raw system call. The garbage collector cannot stop a thread during one, so it
-// has to be short.
+// mostBytes caps the bytes that one raw system call reads or writes. The garbage collector cannot stop a thread during
+// one, so it has to be short.
 const mostBytes = 64 << 10
 
 // Wrap returns a connection that replaces c. Connections other than *net.TCPConn are returned as they are.
@@ -41,7 +41,7 @@ type conn struct {
 type transfer struct {
 	mu    sync.Mutex // held for the whole call, as package net does
 	data  []byte
-	done  int // bytes of data
+	done  int // how many bytes of data have been transferred
 	errno syscall.Errno
 	try   func(fd uintptr) (ended bool) // returns false to be called again when the socket is ready
 }
@@ -81,7 +81,7 @@ func (c *conn) result(op string, t *transfer, err error) (int, error) {
 	t.data = nil
 	switch {
 	case err != nil:
-		err = errors.Unwrap(err) // the error of a deadline or of Close, without the operation "raw-read"
+		err = errors.Unwrap(err) // strip the "raw-read" or "raw-write" wrapper from a timeout or closed-connection error
 	case t.errno != 0:
 		err = os.NewSyscallError(op, t.errno)
 	default:

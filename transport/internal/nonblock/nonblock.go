@@ -9,7 +9,7 @@ package nonblock
 
 import "net"
 
-// Listen returns a listener whose connections have passed Wrap. It returns nil for nil.
+// Listen returns a listener that applies Wrap to each accepted connection. It returns nil for nil.
 func Listen(l net.Listener) net.Listener {
 	if l == nil {
 		return nil
