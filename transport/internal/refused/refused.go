@@ -22,11 +22,11 @@ import (
 )
 
 const (
-	quietAfter  = time.Minute     // for how long a caller is reported, and how long the log waits between two lines of a kind
+	quietAfter  = time.Minute     // how long Recent lists a refused caller, and the minimum time between similar log lines
 	forgetAfter = 5 * time.Minute // a series of refusals ends after this long without one
 
 	maxSources     = 1024
-	maxCredentials = 32 // per source, so that guessing tokens cannot evict other sources
+	maxCredentials = 32 // credentials tracked per source of requests, so that one that guesses tokens cannot evict others
 	evictionSample = 8
 )
 
@@ -52,8 +52,8 @@ type source struct {
 }
 
 type history struct {
-	runs map[uint64]run // by the result of Monitor.runOf
-	best run            // the latest run that has reached checkup.Repeats, or else the longest recent one
+	runs map[uint64]run // the series of refusals of one source, by hash of the credential: see Monitor.runOf
+	best run            // the series to report: the latest to reach checkup.Repeats, or else the longest recent one
 	from netip.Addr     // the address of the caller in best
 }
 
@@ -86,14 +86,14 @@ func New(metrics prometheus.Registerer, log *slog.Logger) *Monitor {
 type Call struct {
 	From       netip.Addr
 	API        string
-	Reason     string   // a constant of package checkup
-	Credential string   // neither stored nor shown
+	Reason     string   // why the check was refused, such as checkup.NoToken
+	Credential string   // the Authorization header; only its hash is kept
 	Err        error    // what the caller was told, for the log
-	Limits     []string // nil if unknown
-	Stream     bool     // it is a whole stream, whose checks the node never sees
+	Limits     []string // the limits that the check names; nil if unknown
+	Stream     bool     // a whole gRPC stream was refused, before any of its checks was read
 }
 
-// Add records a call.
+// Add counts a refused check, and logs it unless a similar warning was logged in the last minute.
 func (m *Monitor) Add(c Call) {
 	c.From = c.From.Unmap().WithZone("")
 	switch isService, logs := m.count(c); {
@@ -105,8 +105,8 @@ func (m *Monitor) Add(c Call) {
 	}
 }
 
-// runOf hashes a call's credential and, if its limit is undefined, that name. So the guesses of a scanner are counted
-// separately, and never look like a service.
+// runOf returns the key under which a refusal is counted: a hash of the credential and, if the limit does not exist, its
+// name. Each guess of a scanner thus has its own count, and never looks like a misconfigured service that keeps retrying.
 func (m *Monitor) runOf(c Call) uint64 {
 	guess := ""
 	if len(c.Limits) > 0 && !slices.ContainsFunc(c.Limits, m.Defined) {
