@@ -7,14 +7,15 @@ import (
 )
 
 const (
-	// patience is how long a round waits for the probe on the path under test. It covers one TCP retransmission (200 ms),
-	// so a lost packet makes only one round late.
+	// patience is how long to wait for the response to a probe on the network path under test. It covers one TCP
+	// retransmission (200 ms), so that a lost packet does not make the next probe late too.
 	patience = 400 * time.Millisecond
-	// Every largeEvery-th probe spans several packets. Small probes show loss better, since no later packet triggers a fast retransmit.
+	// Every largeEvery-th probe spans several packets, to detect a wrong MTU. The others are small, which shows packet
+	// loss better, since no later packet triggers a fast retransmit.
 	largeEvery = 5
 
-	// Some callers, such as Envoy, have a much shorter timeout than the node, which a busy host sometimes misses on any path. So
-	// missing it counts only if the path under test is leastLag slower than the control for laggingRounds rounds in a row.
+	// Callers such as Envoy have timeouts so short that a busy host sometimes misses them on any network path. So a path
+	// that misses one counts as slow only if it is leastLag slower than another path for laggingRounds probes in a row.
 	leastLag      = 5 * time.Millisecond
 	laggingRounds = 10
 )
@@ -24,7 +25,7 @@ const (
 type contest struct {
 	subject, control *lane
 	slowAfter        time.Duration
-	missed           time.Duration // the shortest timeout that checks or replication have missed
+	missed           time.Duration // the shortest timeout that has expired on a request to the member
 	rounds, lagging  int
 
 	end     context.CancelFunc
@@ -35,7 +36,7 @@ type contest struct {
 type finding int
 
 const (
-	timely finding = iota // in time, or not much later than the control path
+	timely finding = iota // in time, or not much later than on the control path, with which it is compared
 	late
 	void   // inconclusive, since the control path was late
 	better // only the control was late
@@ -54,8 +55,8 @@ func (m *Mesh) startContest(x *member, missed time.Duration, subject, control at
 	return c
 }
 
-// slowAfter returns the round-trip time above which a path counts as slow. That is half the timeout, since a
-// multi-limit check needs two round trips. With a long timeout, the heartbeats of replication set the bound.
+// slowAfter returns the round-trip time above which a path counts as slow. That is half the timeout, since a multi-limit
+// check needs two round trips. It is capped, so that heartbeats arrive in time even if that timeout is long.
 func (m *Mesh) slowAfter() time.Duration {
 	return min(max(m.config.Timeout/2, 10*time.Millisecond), heartbeatEvery)
 }
@@ -65,7 +66,8 @@ func (c *contest) close() {
 	c.running.Wait()
 }
 
-// awaitControl waits until the control path has opened or has answered its pending probe, and reports whether it has.
+// awaitControl waits until the control path (the baseline of the comparison) has opened or has answered its pending
+// probe, and reports whether it has.
 func (c *contest) awaitControl() bool {
 	_, ok := c.control.await(time.Now().Add(openTime))
 	return ok
@@ -94,7 +96,8 @@ func (c *contest) round() finding {
 	return timely
 }
 
-// controlRound probes the control path, and returns the round-trip time. ok is false if that is too slow for a check.
+// controlRound probes the control path (the baseline of the comparison), and returns the round-trip time. ok is false if
+// that is too slow for a check.
 func (c *contest) controlRound() (took time.Duration, ok bool) {
 	begin := time.Now()
 	c.control.send(c.isLarge())
@@ -105,10 +108,11 @@ func (c *contest) controlRound() (took time.Duration, ok bool) {
 
 func (c *contest) isLarge() bool { return c.rounds%largeEvery == 0 }
 
-// A lane is the connection over one path of a contest, with at most one probe in flight. Opening it counts as the first probe.
+// A lane is the connection over one of two network paths that are being compared, with at most one probe in flight.
+// Opening it counts as the first probe.
 type lane struct {
 	probes    chan bool      // requests a probe, a large one if true; capacity 1
-	responses chan time.Time // arrival times; capacity 1; closed when the connection has failed
+	responses chan time.Time // delivers the arrival time of each response; capacity 1; closed when the connection has failed
 	busy      bool           // a probe is in flight
 }
 
@@ -116,7 +120,7 @@ func newLane() *lane {
 	return &lane{probes: make(chan bool, 1), responses: make(chan time.Time, 1), busy: true}
 }
 
-// serveLane opens a lane and sends its probes, until one fails or ctx ends.
+// serveLane connects to x with open, and sends a probe whenever l requests one, until a probe fails or ctx ends.
 func (m *Mesh) serveLane(ctx context.Context, x *member, l *lane, open attempt) {
 	defer close(l.responses)
 	conn, err := open(ctx)
@@ -149,7 +153,7 @@ func (l *lane) send(large bool) {
 	}
 }
 
-// hasResponded reports whether the response is there, and has arrived by a deadline. It does not block.
+// hasResponded reports whether the response to the last probe has arrived, no later than deadline. It does not block.
 func (l *lane) hasResponded(deadline time.Time) bool {
 	select {
 	case at, ok := <-l.responses:
@@ -160,7 +164,8 @@ func (l *lane) hasResponded(deadline time.Time) bool {
 	}
 }
 
-// await returns when the response has arrived, unless the lane fails or the deadline passes first.
+// await waits for the response to the last probe, and returns its arrival time. ok is false after a connection error or
+// the deadline.
 func (l *lane) await(deadline time.Time) (at time.Time, ok bool) {
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()

@@ -12,36 +12,38 @@ import (
 )
 
 const (
-	maxAlternatives = 4 // paths that one search for a detour tries
+	maxAlternatives = 4 // how many other network paths are tried when the path to a member is slow
 
-	// An alternative path wins if the current one is late in lateRounds probe rounds within contestTime.
+	// Traffic moves to another path if only the current one responds late to lateRounds probes within contestTime.
 	lateRounds  = 3
 	contestTime = 3 * time.Second
 
-	// The winner must then pass further probes. If all links of a member lose packets, it could otherwise win by luck.
+	// Before traffic moves, the new path must answer further probes in time. If all links of a member lose packets, it
+	// could otherwise look better by luck.
 	confirmRounds = 200
 	confirmTime   = 300 * time.Millisecond
 
-	// A detour ends early if the direct link has worked for provenTime, and then beats the relay twice within that time.
-	// The relay also stores buckets, so its failure could cut off both the owner and the replica of a key.
+	// Relayed traffic returns to the direct link early if that has worked for provenTime, and then is in time twice
+	// within provenTime while the relay is late. The relaying node also stores buckets, so its failure could cut off both
+	// the owner and the replica of a key.
 	provenTime = time.Second
 
-	roundEvery      = 50 * time.Millisecond // between two rounds
+	roundEvery      = 50 * time.Millisecond // the pause between two rounds of probes
 	longestHoldDown = 8 * time.Minute
 )
 
-// direct is used in place of a relay's incarnation to mean the direct path.
+// direct stands for "no relay" wherever the incarnation of a relaying node is expected.
 const direct uint64 = 0
 
-// A detour is the state of a member whose link is slow. The lock of the mesh guards it.
+// A detour is the state for routing around a slow link to a member, through a third node. Mesh.mu guards it.
 type detour struct {
-	via      uint64        // the relay of all connections, or direct
-	missed   time.Duration // the shortest timeout that a request has missed since the last search began, or 0
+	via      uint64        // the incarnation of the node that relays all connections to the member, or direct
+	missed   time.Duration // the shortest request timeout that has expired since the last search for a faster path began, or 0
 	seeker   worker        // searches for a faster path
 	returner worker        // tests the slow link until it has recovered
 
-	cause    time.Duration // the missed timeout that has led to the detour
-	holdDown time.Duration // overrides the constant holdDown if it is longer: see awaitRecovery
+	cause    time.Duration // the request timeout whose expiry has led to the detour
+	holdDown time.Duration // how long the direct link must pass probes before it is used again, if above the constant holdDown
 	returned time.Time     // when connections last returned to the direct path
 }
 
@@ -67,7 +69,8 @@ func (m *Mesh) seekDetour(x *member) {
 	missed := x.detour.missed
 	x.detour.missed = 0
 	moves, ways := x.moves, m.alternatives(x)
-	pause := retest * time.Duration(1+len(m.members)/8) // grows with the cluster, since in an overload every node probes every member
+	// The pause between searches grows with the cluster: in an overload, all nodes probe each other.
+	pause := retest * time.Duration(1+len(m.members)/8)
 	m.mu.Unlock()
 	for _, via := range ways {
 		found := m.challenge(x, via, missed)
@@ -85,14 +88,15 @@ func (m *Mesh) seekDetour(x *member) {
 	sleep(x.life, pause)
 }
 
-// mayBeBroken reports whether heartbeats have stopped too, and keepLink has yet to find out why. The lock is held.
+// mayBeBroken reports whether the link to x may be down rather than slow: its heartbeats have stopped, and keepLink has
+// yet to find out why. The caller holds Mesh.mu.
 func (x *member) mayBeBroken() bool {
 	judged := x.peer.broken || !x.peer.lost.IsZero() || x.detour.via != direct
 	return !x.dialed.works() && !judged
 }
 
 // alternatives returns a few relays (or direct) that could replace the current path to a member, the most promising
-// first. The lock is held.
+// first. The caller holds Mesh.mu.
 func (m *Mesh) alternatives(x *member) []uint64 {
 	var prompt, doubtful []uint64
 	for boot, other := range m.members {
@@ -116,7 +120,7 @@ func shuffled(boots []uint64) []uint64 {
 	return boots
 }
 
-// mayRelay reports whether a member, which may be nil, can be the relay of a detour. The lock is held.
+// mayRelay reports whether a member, which may be nil, can forward this node's traffic to other members. The caller holds Mesh.mu.
 func (x *member) mayRelay() bool {
 	l := x.link()
 	return l != nil && l.relays && !x.Leaving
@@ -170,7 +174,8 @@ func (m *Mesh) way(x *member, via uint64, to port) attempt {
 	}
 }
 
-// replaceRelay replaces the failed relay of a detour with the member that opens a tunnel first. It returns that tunnel, or nil.
+// replaceRelay reroutes the traffic to x after the node that relayed it has failed. It tries several other relays at
+// once, and returns the first connection that opens, or nil.
 func (m *Mesh) replaceRelay(ctx context.Context, x *member, failed uint64) net.Conn {
 	type tunnel struct {
 		net.Conn
@@ -249,20 +254,20 @@ func (m *Mesh) awaitRecovery(x *member) {
 				x.detour.holdDown, x.detour.returned = next, time.Now()
 				return x.detour.via == via
 			})
-			return // a new detour wakes this worker again
+			return // if traffic is relayed again, move starts another awaitRecovery
 		}
 	}
 }
 
-// retestDirect compares the direct path to a member with its detour for up to hold. It returns timely if the direct
-// path keeps up, late if it does not, and void if the detour fails or changes.
+// retestDirect compares the direct path to a member with the path through the relay via for up to hold. It returns timely
+// if the direct path keeps up, late if it does not, and void if the detour fails or changes.
 func (m *Mesh) retestDirect(x *member, via uint64, hold, missed time.Duration) finding {
 	c := m.startContest(x, missed, m.way(x, direct, peerPort), m.way(x, via, peerPort))
 	if c == nil {
 		return void
 	}
 	defer c.close()
-	var won time.Time // when the direct path last beat the detour
+	var won time.Time // when a probe was last in time on the direct path but late through the relay
 	for begin := time.Now(); time.Since(begin) < hold; sleep(x.life, roundEvery) {
 		found := c.round()
 		switch {

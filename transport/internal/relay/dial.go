@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// An attempt opens a connection. The context bounds only the attempt.
+// An attempt opens a connection. The context limits the dial, not the life of the connection.
 type attempt func(context.Context) (net.Conn, error)
 
 const (
@@ -38,13 +38,14 @@ func (m *Mesh) DialPeer(ctx context.Context, boot uint64, addr string) (net.Conn
 		return peerTunnel{conn}, nil
 	}
 	conn, err := m.dialPath(ctx, x, boot, addr)
-	if err == nil { // so it is the relay that has failed
+	if err == nil { // the member is reachable, so it was the relay that failed: stop using it
 		m.move(x, direct, func() bool { return x.detour.via == via })
 	}
 	return conn, err
 }
 
-// dialPath is DialPeer without a detour. x is nil if the node is not a member.
+// dialPath connects to a peer port directly or, if the link is broken, through other members. Unlike DialPeer, it does
+// not avoid slow links. x is nil if the node is not a member.
 func (m *Mesh) dialPath(ctx context.Context, x *member, boot uint64, addr string) (net.Conn, error) {
 	directErr := make(chan error, 1)
 	unrelayed := func(ctx context.Context) (net.Conn, error) {
@@ -64,11 +65,11 @@ func (m *Mesh) dialPath(ctx context.Context, x *member, boot uint64, addr string
 	}
 	var conn net.Conn
 	switch {
-	case x == nil: // a probe of a node that is not yet, or no longer, a member
+	case x == nil: // the node is not a member, so no heartbeats show whether the direct path works: try both
 		conn = race(ctx, headStart, unrelayed, relayed)
 	case m.isBroken(&x.peer):
 		conn = race(ctx, never, relayed, func(ctx context.Context) (net.Conn, error) {
-			ctx, cancel := context.WithTimeout(ctx, grace) // a route may be back soon
+			ctx, cancel := context.WithTimeout(ctx, grace) // keep this direct dial short, since relaying may soon work again
 			defer cancel()
 			conn, err := unrelayed(ctx)
 			if err == nil {
@@ -82,7 +83,7 @@ func (m *Mesh) dialPath(ctx context.Context, x *member, boot uint64, addr string
 	return result(ctx, conn, directErr)
 }
 
-// result returns the connection of a race, or else the error of its direct attempt.
+// result returns conn if one of several dial attempts has opened it, or else the error of the direct dial or of ctx.
 func result(ctx context.Context, conn net.Conn, directErr <-chan error) (net.Conn, error) {
 	switch {
 	case conn != nil:
@@ -130,13 +131,13 @@ func ended(ctx context.Context) bool {
 	return ctx.Err() != nil || ok && !time.Now().Before(deadline)
 }
 
-// A greeted connection has passed Config.Greet.
+// A greeted connection has completed the handshake of the peer port (Config.Greet).
 type greeted struct {
 	net.Conn
 	relays bool
 }
 
-// open opens a direct connection for a link or a tunnel, and returns it as greeted.
+// open dials a member's peer port directly and does the handshake. The result has the type greeted.
 func (m *Mesh) open(ctx context.Context, x *member) (net.Conn, error) {
 	tcp, err := m.dialMember(ctx, x, x.Peer)
 	if err != nil {
@@ -161,7 +162,7 @@ func within(ctx context.Context, conn net.Conn, handshake func() error) error {
 		return ctx.Err()
 	}
 	if err != nil {
-		_ = conn.Close() // the first error is returned
+		_ = conn.Close() // the handshake's error matters more than that of Close
 	}
 	return err
 }
@@ -194,7 +195,7 @@ func race(ctx context.Context, stagger time.Duration, attempts ...attempt) (winn
 		case conn := <-opened:
 			running--
 			if conn != nil && winner != nil {
-				_ = conn.Close() // it was not used
+				_ = conn.Close() // another attempt has connected first
 			} else if conn != nil {
 				winner = conn
 				cancel()

@@ -16,7 +16,8 @@ import (
 // connects when a UDP probe has failed, so this is also how a blocked gossip port is detected.
 func (m *Mesh) DialGossip(ctx context.Context, boot uint64, addr string) (net.Conn, error) {
 	x := m.member(boot)
-	if via := m.detourOf(x); via != direct { // the direct connection would open first, and may then lose large packets
+	if via := m.detourOf(x); via != direct {
+		// Prefer the relay: the slow direct link would connect first, but may then lose large packets.
 		if conn, err := m.way(x, via, gossipPort)(ctx); err == nil {
 			return conn, nil
 		}
@@ -85,7 +86,7 @@ func (m *Mesh) testGossip(x *member) {
 		m.mu.Lock()
 		addr := x.Gossip
 		m.mu.Unlock()
-		if addr == "" { // the member may be dead, and another program may have its address
+		if addr == "" { // gossip does not list the member as alive, so do not dial: another program may have its address
 			return nil, errNoRoute
 		}
 		return m.dial(ctx, addr)
@@ -95,7 +96,7 @@ func (m *Mesh) testGossip(x *member) {
 		if conn == nil {
 			return
 		}
-		_ = conn.Close() // it was only a test
+		_ = conn.Close() // the dial only tested that the port is reachable
 		if failed {
 			works = time.Now()
 		}

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// A member is slow if requests to it have timed out in slowSeconds different seconds, at most slowGap apart, and no
-// detour has helped. That is longer than a failover or the search for a detour takes.
+// A member counts as slow if requests to it have timed out in slowSeconds different seconds, at most slowGap apart. A
+// failover or a switch to a faster network path takes less time, so a problem that they solve is not reported.
 const (
 	slowSeconds = 5
 	slowGap     = 10 * time.Second
@@ -16,11 +16,11 @@ const (
 // misses a few anyway.
 const shortTimeouts = 10
 
-// A lateness is a series of timeouts of one member.
+// A lateness counts the seconds in which requests to one member have timed out.
 type lateness struct {
 	seconds    int
 	last       time.Time // when seconds was last incremented
-	short      int       // short timeouts since shortSince
+	short      int       // how many requests with a very short deadline have timed out since shortSince
 	shortSince time.Time
 	logged     bool
 }
@@ -46,7 +46,7 @@ func (l *lateness) add(now time.Time, short bool) {
 
 func (l *lateness) isRecent(now time.Time) bool { return now.Sub(l.last) < slowGap }
 
-// isSlow reports whether a member that can be reached keeps responding late. The lock is held.
+// isSlow reports whether a member that can be reached keeps responding late. The caller holds Mesh.mu.
 func (x *member) isSlow() bool {
 	reached := x.Gossip != "" && x.peer.lost.IsZero()
 	return reached && x.lateness.seconds >= slowSeconds && x.lateness.isRecent(time.Now())

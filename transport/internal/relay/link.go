@@ -16,7 +16,8 @@ import (
 
 const (
 	heartbeatEvery = 250 * time.Millisecond
-	// silence is the read timeout of a link. Tunnels should be open before gossip can declare a member dead, which takes at least 1.2 s.
+	// silence is how long a heartbeat connection may be silent before it times out. It is short, so that traffic is
+	// relayed before gossip can declare the member dead, which takes at least 1.2 s.
 	silence = 750 * time.Millisecond
 	// A link that has been silent for overdue is left out of new routes. So when one link times out, all links that broke
 	// at the same moment are already excluded.
@@ -24,24 +25,24 @@ const (
 	// stallBeforeCrash is how long a silent link is kept open after its last message, to see whether the member crashes.
 	stallBeforeCrash = 2 * time.Second
 
-	maxMessage  = 16 << 10 // bytes; the neighbors of a node take 8 each
-	queueLength = 256      // messages; further ones are dropped
+	maxMessage  = 16 << 10 // in bytes; a message that lists a node's neighbors needs 8 for each
+	queueLength = 256      // how many messages can be queued; further ones are dropped
 )
 
 // ErrProtocol is wrapped by errors about a message that no correct node sends.
 var ErrProtocol = errors.New("relay message is not valid")
 
-// A link is an open connection that makes two nodes neighbors.
+// A link is a direct connection between two nodes for heartbeats and routing messages. Nodes with a link are neighbors.
 type link struct {
 	life   context.Context
 	end    context.CancelFunc
-	relays bool // false for an older node, which may be sent only heartbeats
+	relays bool // whether the other node supports relaying; an older release may be sent only heartbeats
 	queue  chan *peerv1.Relay
 	writer worker    // sends the queue
 	heard  time.Time // when the last message arrived; guarded by Mesh.mu
 }
 
-// post queues a message, and does not block. Nothing changes the message afterwards. The lock is held.
+// post queues a message, and does not block. The message must not be changed afterwards. The caller holds Mesh.mu.
 func (m *Mesh) post(l *link, message *peerv1.Relay) {
 	select {
 	case l.queue <- message:
@@ -50,7 +51,7 @@ func (m *Mesh) post(l *link, message *peerv1.Relay) {
 	}
 }
 
-// link returns the link over which a member is reached, or nil. The lock is held.
+// link returns the link over which a member is reached, or nil. The caller holds Mesh.mu.
 func (x *member) link() *link {
 	if x == nil {
 		return nil
@@ -63,7 +64,8 @@ func (x *member) link() *link {
 	return nil
 }
 
-// works reports whether a link, which may be nil, is open and has its heartbeats. The lock is held.
+// works reports whether a link, which may be nil, is open and has recently received a heartbeat or another message. The
+// caller holds Mesh.mu.
 func (l *link) works() bool { return l != nil && l.life.Err() == nil && time.Since(l.heard) < overdue }
 
 func framed(conn net.Conn) *frame.Conn {
@@ -141,8 +143,8 @@ func (m *Mesh) runLink(x *member, field **link, conn net.Conn, c *frame.Conn, re
 	return err
 }
 
-// awaitClose keeps a silent inbound link open briefly, to detect a member that stalls and then crashes. This node
-// mostly just echoes heartbeats there, so the member has no unread data, and its kernel sends a FIN instead of a reset.
+// awaitClose keeps a timed-out inbound link open briefly, to detect a member that stalls and then crashes. The sign of the crash is
+// a TCP FIN. Unread data would turn that into a reset, but this node mostly just echoes heartbeats on this link.
 func (m *Mesh) awaitClose(x *member, conn net.Conn) {
 	ctx, cancel := context.WithTimeout(m.life, stallBeforeCrash-silence)
 	defer cancel()
@@ -187,7 +189,7 @@ func (m *Mesh) read(from *member, l *link, conn net.Conn, c *frame.Conn, dialed 
 	}
 }
 
-// routed are the kinds of messages that travel along a route.
+// routed are the kinds of messages that are forwarded from node to node until they reach their destination.
 var routed = []peerv1.Relay_Kind{peerv1.Relay_QUERY, peerv1.Relay_NEIGHBORS, peerv1.Relay_PACKET}
 
 // receive handles a message of a link, or passes it on.
@@ -205,7 +207,7 @@ func (m *Mesh) receive(from *member, l *link, dialed bool, message *peerv1.Relay
 		select {
 		case from.callbacks <- struct{}{}:
 			m.background(func() { m.callBack(from, message.Id) })
-		default: // the caller times out, and tries again
+		default: // too many dials for this neighbor are in progress: drop its request, which it retries after a timeout
 		}
 		return nil
 	}
@@ -231,7 +233,8 @@ func (m *Mesh) receive(from *member, l *link, dialed bool, message *peerv1.Relay
 	return nil
 }
 
-// send sends a message to a neighbor that relays, and otherwise drops it. The lock is held.
+// send queues a message for a directly connected node. It drops the message if the link is down, or if that node is too
+// old to support relaying. The caller holds Mesh.mu.
 func (m *Mesh) send(to uint64, message *peerv1.Relay) {
 	if l := m.members[to].link(); l != nil && l.relays {
 		m.post(l, message)

@@ -24,12 +24,12 @@ type Member struct {
 type Config struct {
 	ID   string
 	Boot uint64
-	// Dial opens a TCP connection. The context bounds only the attempt.
+	// Dial opens a TCP connection. The context limits the dial, not the life of the connection.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// Greet does the handshake on a new connection to the peer port of a node, and returns the connection to use. relays
 	// is true if that node supports relaying, and so passes its end to Serve.
 	Greet func(conn net.Conn, boot uint64) (greeted net.Conn, relays bool, err error)
-	// Accepts reports whether tunnels may end at this node.
+	// Accepts reports whether this node accepts connections that other members relay to it (tunnels).
 	Accepts func() bool
 	// ServePeer serves a tunnel to the peer port in the background, and then closes it.
 	ServePeer func(net.Conn)
@@ -40,7 +40,7 @@ type Config struct {
 	// which has no side effects, and waits for the response. A large probe and its response span several packets.
 	Prober  func(conn net.Conn, boot uint64) (probe func(large bool) error, err error)
 	Witness Witness       // may be nil
-	Timeout time.Duration // of a forwarded check
+	Timeout time.Duration // how long a check that is forwarded to another node may take
 	Logger  *slog.Logger
 }
 
@@ -48,7 +48,7 @@ type Config struct {
 type Witness interface {
 	// Closed is called when a member has closed a link with a FIN. The kernel of a crashed process sends one, and a firewall does not.
 	Closed(boot uint64)
-	// Greeted is called when the process has responded on a new connection.
+	// Greeted is called when a member has completed the handshake on a new connection, which shows that it is alive.
 	Greeted(boot uint64)
 }
 
@@ -57,7 +57,8 @@ type noWitness struct{}
 func (noWitness) Closed(uint64)  {}
 func (noWitness) Greeted(uint64) {}
 
-// A Mesh is one node's part of the relay. Its methods may be called concurrently.
+// A Mesh connects one node to the other members, through third nodes where a direct link is broken or slow. Its methods
+// may be called concurrently.
 type Mesh struct {
 	config   Config
 	life     context.Context // ends with Close
@@ -66,11 +67,11 @@ type Mesh struct {
 	beater   worker
 	packets  chan []byte
 	streams  chan net.Conn
-	rerouted chan string // senders hold mu
+	rerouted chan string // gossip addresses to which packets are now relayed; hold mu to send on it
 
 	mu      sync.Mutex // guards what follows, and all members and paths; not held while anything is sent
 	members map[uint64]*member
-	calls   map[uint64]chan net.Conn // by id, the calls that wait for their callback
+	calls   map[uint64]chan net.Conn // pending requests that a neighbor dial this node, by request id
 	survey  survey
 }
 
@@ -79,12 +80,12 @@ type member struct {
 	Member
 	life             context.Context // ends when it is no longer a member
 	end              context.CancelFunc
-	dialed, accepted *link // opened by this node and by the member; nil while closed
+	dialed, accepted *link // the heartbeat connections opened by this node and by the member, respectively; nil while closed
 	peer, gossip     path
-	through          map[uint64]bool // the relays that tunnels to its peer port have used since the last Reconnect
+	through          map[uint64]bool // the nodes that have relayed connections to its peer port since the last Config.Reconnect
 	callbacks        chan struct{}   // semaphore for the connections that are being opened at the member's request
-	gossipTester     worker          // woken when the gossip port is in doubt
-	moves            uint64          // how often Reconnect was called
+	gossipTester     worker          // tests the member's gossip port when that may be blocked
+	moves            uint64          // counts the calls of Config.Reconnect, to detect a concurrent change of path
 	detour           detour
 	lateness         lateness
 }
@@ -121,12 +122,13 @@ func (m *Mesh) SetMembers(all []Member) {
 		if named.Leaving && !x.Leaving {
 			m.survey.forget()
 			for _, other := range before {
-				if other.through[named.Boot] || other.detour.via == named.Boot { // its exit would lose the checks in flight
+				if other.through[named.Boot] || other.detour.via == named.Boot {
+					// Stop relaying through the leaving node, or its exit would lose checks in flight.
 					m.reconnect(other, false)
 				}
 			}
 		}
-		if x.Gossip == "" { // the timeouts of a member that was dead do not make it slow
+		if x.Gossip == "" { // gossip did not list the member as alive, so its timeouts are no sign of slowness
 			x.lateness = lateness{}
 		}
 		x.Gossip, x.Leaving = named.Gossip, named.Leaving
@@ -139,7 +141,7 @@ func (m *Mesh) SetMembers(all []Member) {
 	}
 }
 
-// newMember starts to watch a member. The lock is held.
+// newMember starts to watch a member. The caller holds Mesh.mu.
 func (m *Mesh) newMember(named Member) *member {
 	x := &member{
 		Member: named, peer: path{port: peerPort}, gossip: path{port: gossipPort}, through: map[uint64]bool{},
@@ -161,14 +163,14 @@ func (m *Mesh) member(boot uint64) *member {
 	return m.members[boot]
 }
 
-// reconnect calls Config.Reconnect in the background. The lock is held.
+// reconnect calls Config.Reconnect in the background. The caller holds Mesh.mu.
 func (m *Mesh) reconnect(x *member, broken bool) {
 	clear(x.through)
 	x.moves++
 	m.background(func() { m.config.Reconnect(x.life, x.Boot, broken) })
 }
 
-// background runs f in a goroutine, unless the mesh is closed. The lock is held.
+// background runs f in a goroutine, unless the mesh is closed. The caller holds Mesh.mu.
 func (m *Mesh) background(f func()) {
 	if m.life.Err() == nil {
 		m.running.Go(f)
@@ -199,7 +201,7 @@ func (m *Mesh) BrokenLinks() (all []report.BrokenLink) {
 	return all
 }
 
-// describe returns a path as operators see it. The lock is held.
+// describe returns a path as operators see it. The caller holds Mesh.mu.
 func (m *Mesh) describe(x *member, p *path) report.BrokenLink {
 	l := report.BrokenLink{From: m.config.ID, To: x.ID, Port: p.port.name, Addr: x.Peer, Relayed: p.route != nil}
 	if p.port == gossipPort {

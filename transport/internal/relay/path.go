@@ -12,7 +12,8 @@ import (
 const (
 	// holdDown is how long a broken link has to work before connections use it again.
 	holdDown = 15 * time.Second
-	// grace, plus twice the time that a tunnel took to open, is the timeout of a direct dial. It covers a retransmission.
+	// grace is the timeout for dialing a member directly when the link is suspect. It covers one TCP retransmission.
+	// awaitDirect adds twice the time that a relayed connection took to open.
 	grace = 350 * time.Millisecond
 
 	minPause = 10 * time.Millisecond // between attempts to open a link
@@ -23,7 +24,7 @@ const (
 // A path is the reachability of one port of a member.
 type path struct {
 	port   port
-	broken bool      // connections use tunnels
+	broken bool      // direct dials have failed, so connections are relayed through other members (tunnels)
 	route  route     // route of the last tunnel; nil if that has failed, or if direct connections work
 	lost   time.Time // since when both direct connections and tunnels have failed, or zero
 }
@@ -43,13 +44,13 @@ func (m *Mesh) keepLink(x *member) {
 			return
 		}
 		begin, stable := time.Now(), time.AfterFunc(holdDown, func() { m.heal(x, &x.peer) })
-		_ = m.runLink(x, &x.dialed, conn, framed(conn), conn.(greeted).relays) // it is opened again in any case
+		_ = m.runLink(x, &x.dialed, conn, framed(conn), conn.(greeted).relays) // the loop redials whatever the error was
 		stable.Stop()
 		doubt = time.Since(begin) >= overdue
 		if doubt {
 			pause = minPause
 		} else {
-			sleep(x.life, pause) // the member may not know this node yet
+			sleep(x.life, pause) // the link closed quickly, so back off: the member may not know this node yet
 		}
 	}
 }
@@ -84,14 +85,14 @@ func (m *Mesh) awaitDirect(x *member, p *path, doubt bool, try attempt) (_ net.C
 	return nil, failed
 }
 
-// test reports whether a tunnel opens. If so, it marks the path as broken when failedSince says that a direct dial has
-// failed since the previous tunnel opened.
+// test reports whether a port of x is reachable through other members. If so, and if a direct dial has failed since the
+// last successful test (failedSince), it marks the direct path as broken.
 func (m *Mesh) test(x *member, p *path, failedSince bool) bool {
 	ctx, cancel := context.WithTimeout(x.life, openTime)
 	defer cancel()
 	conn, r, err := m.tunnel(ctx, x.Boot, p.port)
 	if err == nil {
-		_ = conn.Close() // it was only a test
+		_ = conn.Close() // the connection only tested that the port is reachable
 	}
 	m.change(x, p, func() {
 		if p.port == gossipPort && p.route == nil && r != nil && x.Gossip != "" && len(m.rerouted) < cap(m.rerouted) {
@@ -140,7 +141,8 @@ func (m *Mesh) heal(x *member, p *path) {
 	})
 }
 
-// change runs f with the lock. If that breaks or heals a path, it moves the connections and logs it.
+// change runs f, which updates p, with m.mu held. If f changes p.broken, it logs that and switches the member's
+// connections between direct and relayed.
 func (m *Mesh) change(x *member, p *path, f func()) {
 	m.mu.Lock()
 	was := p.broken

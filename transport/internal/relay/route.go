@@ -43,13 +43,13 @@ func (r route) relays() []uint64 {
 	return r[1 : len(r)-1]
 }
 
-// surveyTime is how long a survey waits for answers.
+// surveyTime is how long route discovery waits for other nodes to list their neighbors.
 const surveyTime = time.Second
 
 // A survey is one round of route discovery: a breadth-first search that asks each node for its neighbors.
 type survey struct {
 	id      uint64
-	begun   time.Time        // zero if a new survey is due
+	begun   time.Time        // zero if the next lookup must start a new search
 	routes  map[uint64]route // by destination
 	pending map[uint64]bool  // nodes whose answer is missing
 	leaving []route          // routes to nodes that are about to exit, which are queried last
@@ -86,14 +86,14 @@ func (m *Mesh) routeTo(ctx context.Context, boot uint64) route {
 	return nil
 }
 
-// lookUp returns a known route to a node, or else how much longer route discovery may take. If again is set, it
-// restarts a discovery that has not found the node. The lock is held.
+// lookUp returns a known route to a node, or else how much longer route discovery may take. If again is set, it restarts
+// a discovery that has not found the node. The caller holds Mesh.mu.
 func (m *Mesh) lookUp(boot uint64, again bool) (r route, left time.Duration) {
 	s := &m.survey
 	if m.members[boot].link() != nil {
 		return route{m.config.Boot, boot}, 0
 	}
-	// Throttle repeats: each node looks for a dead member for minutes, and a survey sends a message to every node.
+	// Throttle repeated searches: each sends a message to every node, and all nodes keep looking for a dead member for minutes.
 	pause := heartbeatEvery * time.Duration(1+len(m.members)/8)
 	age := time.Since(s.begun)
 	finished := len(s.pending) == 0 || age > surveyTime
@@ -111,7 +111,7 @@ func (m *Mesh) lookUp(boot uint64, again bool) (r route, left time.Duration) {
 	return s.routes[boot], surveyTime - time.Since(s.begun)
 }
 
-// neighbors returns the response to a route query: the members to which this node has a link. The lock is held.
+// neighbors returns the response to a route query: the members to which this node has a link. The caller holds Mesh.mu.
 func (m *Mesh) neighbors() *peerv1.Relay {
 	answer := &peerv1.Relay{Kind: peerv1.Relay_NEIGHBORS}
 	for boot, x := range m.members {
@@ -124,7 +124,7 @@ func (m *Mesh) neighbors() *peerv1.Relay {
 	return answer
 }
 
-// surveyed handles the response to a route query. The lock is held.
+// surveyed handles the response to a route query. The caller holds Mesh.mu.
 func (m *Mesh) surveyed(answer *peerv1.Relay) {
 	if s, from := &m.survey, answer.Route[0]; answer.Id == s.id && s.pending[from] {
 		delete(s.pending, from)
@@ -133,7 +133,8 @@ func (m *Mesh) surveyed(answer *peerv1.Relay) {
 	}
 }
 
-// extend adds routes to the neighbors of the last node of a route, and asks the new ones for theirs. The lock is held.
+// extend is one step of the breadth-first route search. It extends base to each neighbor of its last node, and queries
+// the newly found nodes for their own neighbors. The caller holds Mesh.mu.
 func (m *Mesh) extend(base route, neighbors *peerv1.Relay) {
 	s := &m.survey
 	query := func(r route) {

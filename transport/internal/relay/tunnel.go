@@ -17,7 +17,8 @@ import (
 
 const (
 	openTime = time.Second // timeout for opening a connection or a tunnel
-	// routeAttempts is how many routes a tunnel tries. When several links break at once, their nodes notice it one by one.
+	// routeAttempts is how many routes are tried for a relayed connection. When several links break at once, the first
+	// route may include one whose failure has not been noticed yet.
 	routeAttempts = 3
 )
 
@@ -46,7 +47,7 @@ type tied struct {
 
 func tie(ctx context.Context, conn net.Conn) *tied {
 	ctx, cancel := context.WithCancel(ctx)
-	context.AfterFunc(ctx, func() { _ = conn.Close() }) // its user then gets an error
+	context.AfterFunc(ctx, func() { _ = conn.Close() }) // pending reads and writes then fail
 	return &tied{conn, ctx.Done(), cancel}
 }
 
@@ -55,7 +56,7 @@ func (t *tied) Close() error {
 	return t.Conn.Close()
 }
 
-// tunnel opens a tunnel to a port of the node with this incarnation.
+// tunnel opens a connection, relayed by other members, to a port of the node with this incarnation.
 func (m *Mesh) tunnel(ctx context.Context, boot uint64, to port) (conn net.Conn, r route, err error) {
 	for range routeAttempts {
 		r = m.routeTo(ctx, boot)
@@ -75,7 +76,8 @@ func (m *Mesh) tunnel(ctx context.Context, boot uint64, to port) (conn net.Conn,
 	return nil, nil, err
 }
 
-// hop opens the rest of a tunnel, from this node on. The connection is closed when the link to the next node ends.
+// hop connects to the next node on a tunnel's route, and has it extend the tunnel to the destination. The connection is
+// closed when the link to the next node ends.
 func (m *Mesh) hop(ctx context.Context, next uint64, request *peerv1.Relay) (net.Conn, error) {
 	m.mu.Lock()
 	x := m.members[next]
@@ -102,7 +104,8 @@ func (m *Mesh) hop(ctx context.Context, next uint64, request *peerv1.Relay) (net
 	return conn, err
 }
 
-// connect opens a connection to a neighbor, in the direction in which its link was opened.
+// connect opens a new connection to a neighbor. If the neighbor has dialed the existing link, it is asked to dial again,
+// since only that direction is known to work.
 func (m *Mesh) connect(ctx context.Context, x *member, l *link, dialed bool) (net.Conn, error) {
 	switch {
 	case !dialed:
@@ -114,7 +117,7 @@ func (m *Mesh) connect(ctx context.Context, x *member, l *link, dialed bool) (ne
 }
 
 func requestTunnel(conn net.Conn, request *peerv1.Relay) error {
-	// Nothing follows the answer before this node has sent more, so the buffer of c can be dropped.
+	// c buffers its reads, but discarding it loses no data: after its response, the other side waits for this node to send.
 	c, answer := framed(conn), new(peerv1.Relay)
 	if err := errors.Join(c.Send(request), c.Receive(answer), conn.SetDeadline(time.Time{})); err != nil {
 		return fmt.Errorf("open tunnel: %w", err)
@@ -168,7 +171,7 @@ func (m *Mesh) callBack(x *member, id uint64) {
 	defer cancel()
 	conn, err := m.open(ctx, x)
 	if err != nil {
-		return // the link has ended too, so the neighbor tries another route
+		return // the failed dial has also closed the link to the neighbor, which then tries another route
 	}
 	conn = tie(x.life, conn)
 	defer conn.Close()
@@ -178,11 +181,12 @@ func (m *Mesh) callBack(x *member, id uint64) {
 	}
 	if request, err := receiveFirst(conn, c); err == nil {
 		opened()
-		_ = m.serveTunnel(x, request, conn, c) // the neighbor sees the connection end
+		_ = m.serveTunnel(x, request, conn, c) // an error needs no handling: the neighbor sees the connection close
 	}
 }
 
-// serveTunnel passes a tunnel on or ends it here, and returns when it is closed.
+// serveTunnel forwards a relayed connection to the next node on its route, or serves it if this node is the destination.
+// It returns when the connection is closed.
 func (m *Mesh) serveTunnel(from *member, request *peerv1.Relay, conn net.Conn, c *frame.Conn) error {
 	next, err := route(request.Route).next(from.Boot, m.config.Boot)
 	if request.Kind != peerPort.kind && request.Kind != gossipPort.kind {

@@ -8,7 +8,7 @@ type worker struct {
 	wakes atomic.Int64 // calls of wake that no finished run of the job has served yet
 }
 
-// wake makes sure that a run of the job begins after this call. Runs do not overlap. The lock of the mesh is held.
+// wake makes sure that a run of the job begins after this call. Runs do not overlap. The caller holds Mesh.mu.
 func (m *Mesh) wake(w *worker) {
 	if w.wakes.Add(1) > 1 {
 		return
