@@ -23,7 +23,8 @@ type Peers interface {
 	Query(ctx context.Context, of members.Member, request []byte) ([]byte, error)
 }
 
-// A Cluster is this node's end of all surveys. Its methods may be called concurrently, once all topics are registered.
+// A Cluster sends queries to all members, and responds to theirs. Its methods may be called concurrently, once all topics
+// are registered.
 type Cluster struct {
 	peers  Peers
 	topics map[string]func(json.RawMessage) (any, error)
@@ -34,7 +35,7 @@ type Cluster struct {
 	departed []Departure       // the oldest first
 }
 
-// A Departure is the end of one run of a node, as another node has noticed it.
+// A Departure records when a process of a node was seen to leave the cluster.
 type Departure struct {
 	Node string    `json:"node"`
 	Boot uint64    `json:"boot"`
@@ -69,7 +70,7 @@ func (c *Cluster) SetView(v members.View) {
 	c.view, c.serving = v, serving
 }
 
-// Departures returns those that this node knows of.
+// Departures returns the node processes that this node knows to have left the cluster, oldest first.
 func (c *Cluster) Departures() []Departure {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -87,7 +88,7 @@ func (c *Cluster) Others() (all []Departure) {
 	return all
 }
 
-// Remember adds departures that an earlier run has known.
+// Remember adds departures that this node recorded before it restarted.
 func (c *Cluster) Remember(all ...Departure) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -99,7 +100,7 @@ func (c *Cluster) remember(all ...Departure) {
 	c.departed = slices.Delete(c.departed, 0, max(len(c.departed)-mostDepartures, 0))
 }
 
-// Members returns the present view.
+// Members returns the current member list.
 func (c *Cluster) Members() members.View {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -133,7 +134,7 @@ func (c *Cluster) Serve(message []byte) ([]byte, error) {
 	return json.Marshal(response[any]{body, c.Departures()})
 }
 
-// A Topic is one kind of survey. Its requests and replies travel as JSON, so later releases may add fields.
+// A Topic is one kind of query to all members. Its requests and replies travel as JSON, so later releases may add fields.
 type Topic[Request, Reply any] struct {
 	cluster *Cluster
 	name    string
@@ -141,7 +142,7 @@ type Topic[Request, Reply any] struct {
 	serve   func(Request) Reply
 }
 
-// Register adds a topic. This node replies with serve, and waits for the others for the timeout.
+// Register adds a kind of query. serve computes this node's reply, and timeout bounds the wait for the other nodes' replies.
 func Register[Request, Reply any](c *Cluster, name string, timeout time.Duration, serve func(Request) Reply) *Topic[Request, Reply] {
 	c.topics[name] = func(body json.RawMessage) (any, error) {
 		var r Request
@@ -207,7 +208,7 @@ func (t *Topic[Request, Reply]) Ask(ctx context.Context, r Request) (result Resu
 	return result
 }
 
-// AskMember sends a request to one member, which need not be in the view.
+// AskMember sends a request to one member, which need not be in this node's member list.
 func (t *Topic[Request, Reply]) AskMember(ctx context.Context, m members.Member, r Request) (Reply, error) {
 	got, err := t.askOne(ctx, m, r, t.encode(r))
 	return got.Body, err
@@ -232,7 +233,7 @@ func (t *Topic[Request, Reply]) askOne(ctx context.Context, m members.Member, r 
 	switch {
 	case err == nil:
 		err = json.Unmarshal(text, &got)
-	case ctx.Err() != nil: // the connection's own error only says that it was closed
+	case ctx.Err() != nil: // report the timeout or cancellation, since the connection's error only says that it was closed
 		err = fmt.Errorf("no response within %v", t.timeout)
 	}
 	return got, err
