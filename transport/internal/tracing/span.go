@@ -41,7 +41,7 @@ const (
 	failedKey       = attribute.Key("tokenring.batch.errors")
 )
 
-// A result is the outcome of a check or a call. The highest result of its checks is that of a call.
+// A result is the outcome of a check or a call. Higher values are worse, and a call gets the worst result of its checks.
 type result uint8
 
 const (
@@ -62,17 +62,17 @@ type Span struct {
 	code   request.Code    // of the first error
 	counts [failed + 1]int // checks by result
 
-	lead         result // the highest result so far; the first answer that has it is the lead
-	limit, node  string // of the lead answer
-	plan         string // the plan applied to the lead answer; always a configured name
+	lead         result // the worst result so far; the first check with it supplies limit, node and plan
+	limit, node  string // the limit of that check, and the node that decided it
+	plan         string // the plan of that check; always a configured name, never client input
 	limits       []string
-	results      [request.MaxLimits]result // by position in limits
+	results      [request.MaxLimits]result // the worst result for each entry of limits
 	degraded     bool
 	shadowDenied bool
 	locked       bool
 	paused       bool
 	dryRun       bool
-	wait         time.Duration // the longest
+	wait         time.Duration // the longest time that any check was told to wait for its tokens
 }
 
 // Decided records the answers to checks.
@@ -83,7 +83,7 @@ func (s *Span) Decided(checks []node.Check, answers []node.Answer) {
 	for len(checks) > 0 {
 		rest := checks
 		if checks[0].Apart {
-			rest = checks[:1] // such a check has its own answer, and is counted separately
+			rest = checks[:1] // a check with Apart has its own response, so do not combine it with the following ones
 		}
 		res, parts := request.FirstResponse(rest, answers)
 		decisive := max(slices.IndexFunc(answers[:parts], func(a node.Answer) bool { return !a.Allowed }), 0)
@@ -91,7 +91,7 @@ func (s *Span) Decided(checks []node.Check, answers []node.Answer) {
 			s.dryRun = s.dryRun || checks[i].DryCost > 0
 			s.addLock(&answers[i])
 			if res.Err != nil {
-				s.addLimit(&checks[i], res.Answer) // the other limits may not have been looked up
+				s.addLimit(&checks[i], res.Answer) // use the failed answer: after an error, the other limits' names may be unvalidated
 			} else {
 				s.addLimit(&checks[i], &answers[i])
 			}
@@ -135,15 +135,15 @@ func (s *Span) addCheck(c *node.Check, res *request.Response) {
 		s.node = res.Node
 		s.plan = res.Plan
 		for i := range res.Results {
-			s.plan = cmp.Or(s.plan, res.Results[i].Plan) // the limit that decided may have no plans
+			s.plan = cmp.Or(s.plan, res.Results[i].Plan) // if the deciding limit has no plan, use that of another limit of the check
 		}
 	}
 	s.wait = max(s.wait, res.Wait)
 	s.degraded, s.shadowDenied = s.degraded || res.Degraded, s.shadowDenied || res.ShadowDenied
 }
 
-// addLimit records the limit of a check with its highest result. The parts of a multi-limit check may share one answer,
-// so the name comes from the check. After an error it does not, since the client may have made it up.
+// addLimit records the name of a check's limit, and the worst result for that limit. The name comes from the check, since the parts
+// of a multi-limit check may share one answer. After an error it comes from the answer, since the client may have made it up.
 func (s *Span) addLimit(c *node.Check, a *node.Answer) {
 	name := a.Limit
 	if a.Err == nil && !c.Inline {

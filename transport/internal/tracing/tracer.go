@@ -49,7 +49,8 @@ type Headers interface {
 	PeekAll(name string) [][]byte
 }
 
-// knownMethods may appear in a span. Some routes accept any method, so others are text that a client has chosen.
+// knownMethods are the only HTTP methods that a span records. Some routes accept any method, so a client could otherwise
+// put arbitrary text into traces.
 var knownMethods = []string{"GET", "POST", "PUT", "DELETE", "HEAD", "PATCH", "OPTIONS", "CONNECT", "TRACE"}
 
 // StartHTTP starts the server span of an HTTP request. route is the path's template, such as /v1/leases/{lease}.
