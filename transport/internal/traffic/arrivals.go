@@ -9,7 +9,8 @@ import (
 // and last check, and the refund of a take is in another span, often from another node. So all spans are cut into the
 // same short intervals (ticks), within which takes and refunds are assumed to alternate. Times are Unix milliseconds.
 
-// An arrival is one check, or several that are spread over some milliseconds. Without checks, it is only a refund.
+// An arrival is one step in the replay of a key's traffic: one check, or several within some milliseconds. If checks is
+// 0, it only refunds tokens.
 type arrival struct {
 	at, over int64
 	checks   float64
@@ -18,7 +19,7 @@ type arrival struct {
 	charge   bool
 }
 
-// A piece is the part of a span's checks that falls into one tick (time step).
+// A piece is the part of an aggregate of checks (a span) that falls into one time step (a tick) of the replay.
 type piece struct {
 	at     int64 // time of the first check; for refunds, earlier by timeline.tolerance
 	over   uint32
@@ -36,16 +37,18 @@ type timeline struct {
 	ordered    []arrival
 }
 
-// A key with many spans gets longer ticks, which bounds memory and work.
+// The replay divides each time slot into steps (ticks). A key with more than manySpans aggregates of checks gets fewer
+// steps, which bounds memory and work.
 const (
 	mostTicks, leastTicks = 32, 8 // ticks per time slot
 	manySpans             = 2048
 )
 
-// tolerance returns by how much rounding can move a refund away from its take.
+// tolerance returns the maximum rounding error, in milliseconds, of the time between a check and its refund. Both times
+// are stored in 255ths of a time slot.
 func (l *timeline) tolerance() int64 { return 2*l.slot/255 + 1 }
 
-// load fills the timeline with the spans of one key. slot is the length of their time slots, in milliseconds.
+// load fills the timeline with the aggregated checks (spans) of one key. slot is the length of their time slots, in milliseconds.
 func (l *timeline) load(spans []span, slot int64) {
 	l.slot, l.tick = slot, slot/mostTicks
 	if len(spans) > manySpans {
@@ -58,8 +61,8 @@ func (l *timeline) load(spans []span, slot int64) {
 	sort.Slice(l.pieces, func(i, j int) bool { return l.pieces[i].at < l.pieces[j].at })
 }
 
-// cut splits a span into one piece per tick, assuming that its checks are evenly spaced. Refunds get the earliest time
-// that they may have had.
+// cut splits an aggregate of checks into one piece per time step, assuming that they are evenly spaced. Stored times are
+// rounded, and refunds get the earliest possible one.
 func (l *timeline) cut(s *span) {
 	first, length, checks := s.first, int64(s.length), int64(s.checks)
 	if s.does == refund {
@@ -80,8 +83,8 @@ func (l *timeline) cut(s *span) {
 	}
 }
 
-// arrivals returns, in order, the checks that are sampled for a key of level need, or nil if all are refunds. The next
-// call overwrites the result.
+// arrivals returns, in time order, those checks of the key that had a sampling probability of at least 2^-need, or nil if
+// all are refunds. The next call overwrites the result.
 func (l *timeline) arrivals(need uint8) []arrival {
 	l.some, l.ordered = l.some[:0], l.ordered[:0]
 	for _, p := range l.pieces {
@@ -105,7 +108,7 @@ func (l *timeline) arrivals(need uint8) []arrival {
 	return l.ordered
 }
 
-// count returns the number of takes, including charges, and the number of refunds.
+// count returns how many of the checks consume tokens, and how many refund them.
 func count(all []piece) (takes, refunds float64) {
 	for _, p := range all {
 		if p.does == refund {
@@ -117,9 +120,10 @@ func count(all []piece) (takes, refunds float64) {
 	return takes, refunds
 }
 
-// addTick appends the arrivals of one tick.
+// addTick appends the checks of one time step to l.ordered, and spreads the pending refunds evenly over them.
 func (l *timeline) addTick(pieces []piece, b *backlog) {
-	if b.refunds > 0 && pieces[0].at > b.since+l.slot { // these refunds are unmatched, so their takes precede the sample
+	if b.refunds > 0 && pieces[0].at > b.since+l.slot {
+		// No check has matched these refunds for a whole slot: theirs predate the sample.
 		l.addRefund(pieces[0].at, b.remove(b.refunds))
 	}
 	for _, p := range pieces {
@@ -151,10 +155,11 @@ func (l *timeline) addRefund(at int64, tokens float64) {
 	}
 }
 
-// A backlog holds refunds back that seem to precede their takes, since a full bucket would drop them.
+// A backlog delays refunds that, with rounded times, seem to precede the checks (takes) that they refund. Replayed that
+// early, they would be lost on a full bucket.
 type backlog struct {
-	perTake  float64 // the most refunds that one take accounts for
-	expected float64 // how many more refunds the takes so far can account for
+	perTake  float64 // how many refunds may be matched with one take
+	expected float64 // how many more refunds may be matched with the takes so far
 	refunds  float64 // number of refunds that are held back
 	tokens   float64 // total tokens of those refunds
 	since    int64   // time of the latest held refund
@@ -166,7 +171,7 @@ func (b *backlog) add(p piece) {
 	b.since = p.at
 }
 
-// settle releases up to most held refunds that can be matched with takes, and returns their tokens.
+// settle releases the delayed refunds whose checks have now been replayed, but no more than most. It returns their tokens.
 func (b *backlog) settle(most float64) float64 {
 	refunds := min(most, b.refunds, b.expected)
 	b.expected -= refunds

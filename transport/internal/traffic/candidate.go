@@ -11,7 +11,7 @@ import (
 
 // This file describes the candidate limits against which sampled traffic is replayed. Times are milliseconds.
 
-// A Kind is the field that selects the kind of a limit.
+// A Kind is the algorithm of a limit, named after the field that selects it in the limits file.
 type Kind string
 
 // The kinds of limits.
@@ -30,7 +30,7 @@ type Form struct {
 	begin  int64 // start of a quota's current period, in Unix milliseconds
 }
 
-// formOf returns the form of a limit. The zero value, which means unlimited, counts as a rate.
+// formOf returns the kind and period of a limit. The zero Limit, which means unlimited, counts as a rate.
 func formOf(l bucket.Limit) Form {
 	switch {
 	case l.Concurrent():
@@ -54,7 +54,7 @@ func quotaForm(l bucket.Limit) Form {
 	return f
 }
 
-// periodText returns the name of a unit, or else a duration.
+// periodText formats a length in milliseconds as "second", "minute" or "hour", or else as a duration such as 15m.
 func periodText(length int64) string {
 	for _, u := range units {
 		if u.length == length {
@@ -74,7 +74,8 @@ func (f *Form) meter(s *sample) meter {
 	if hasWholePeriod := f.begin-f.length >= s.watched; hasWholePeriod {
 		return &quotaMeter{origin: f.begin % f.length, length: f.length}
 	}
-	// The sample has only two partial periods, which would each understate usage. So shift the period to end with the sample.
+	// The sample covers no quota period from start to end, and partial periods would understate usage. So simulate a
+	// period that ends when the sample does.
 	return &quotaMeter{origin: (s.until + 1) % f.length, length: f.length}
 }
 
@@ -104,7 +105,7 @@ type Candidate struct {
 	Burst          int64   `json:"burst,omitempty"`
 	Quota          string  `json:"quota,omitempty"`
 	Window         string  `json:"window,omitempty"`
-	KeysDenied     float64 `json:"keys_denied"` // at least once
+	KeysDenied     float64 `json:"keys_denied"` // the fraction of keys that would be denied at least once
 	RequestsDenied float64 `json:"requests_denied"`
 	Own            bool    `json:"own,omitempty"` // the caller has proposed this candidate
 	// Unrated says why the sample is too short to evaluate the caller's candidate. The fractions then describe only the sampled time.

@@ -15,19 +15,21 @@ import (
 // value is f(0) + (f(1) - f(0)) + (f(2) - f(1)) and so on. Term n is known for one key in 2^n, so it has the weight
 // 2^n. Busy keys have nearly everything in their first term, and add little variance.
 
-// A term is the input for f(n) above: the checks of one key that are sampled at level n, in order. Its weight is 2^n.
+// A term is one summand of an estimate: the checks of one key that had a sampling probability of at least 2^-n, in time
+// order. Its weight is 2^n.
 type term struct {
 	arrivals []arrival
 	weight   float64
 	first    bool // this is the key's first term
 }
 
-// terms yields the terms of each key in turn, by ascending level. It skips those that have only refunds.
+// terms yields, key by key, one term for each sampling probability among the key's checks, highest first. It skips terms
+// that have only refunds.
 func (s *sample) terms() iter.Seq[term] {
 	return func(yield func(term) bool) {
 		var line timeline
 		for spans := range s.keys() {
-			var needs uint64 // bit set of the values of span.need
+			var needs uint64 // bit n is set if some checks of this key were sampled with probability 2^-n
 			for i := range spans {
 				needs |= 1 << spans[i].need
 			}
@@ -47,7 +49,7 @@ func (s *sample) terms() iter.Seq[term] {
 	}
 }
 
-// A distribution says how many keys have a peak above each number.
+// A distribution says how many keys have a peak usage above each number of tokens.
 type distribution struct {
 	keys    float64
 	sampled int    // number of keys in the sample

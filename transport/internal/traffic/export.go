@@ -9,17 +9,17 @@ import (
 
 type request struct {
 	Limit string `json:"limit"`
-	Unit  int    `json:"unit"` // index of units
+	Unit  int    `json:"unit"` // the time resolution, as an index into units
 	Cells int    `json:"cells"`
-	// Operations says that the sender knows charges and refunds. v0.4.0 does not.
+	// Operations is set if the requesting node can decode sampled charges and refunds. v0.4.0 cannot.
 	Operations bool `json:"operations"`
 }
 
-// Times are Unix milliseconds.
+// A reply is one node's sample of the checks of a limit. Times are Unix milliseconds.
 type reply struct {
 	Begins int64      `json:"begins"` // earlier checks were evicted; 0 if none were
 	Slots  []wireSlot `json:"slots"`
-	// Operations says that the sender samples refunds, and tells charges from takes.
+	// Operations says that the sender samples refunds, and distinguishes charges (costs reported afterwards) from ordinary checks.
 	Operations bool `json:"operations"`
 }
 
@@ -28,10 +28,10 @@ type wireSlot struct {
 	Width     int64  `json:"width"`
 	Checks    int64  `json:"checks"`
 	Threshold uint8  `json:"threshold"`
-	Cells     []byte `json:"cells"` // of cellBytes each, little-endian
+	Cells     []byte `json:"cells"` // the slot's aggregated checks, as little-endian cell structs of cellBytes each
 }
 
-// export returns this node's sample for one limit and unit, downsampled to at most q.Cells cells.
+// export returns this node's sample for one limit and time resolution, downsampled to at most q.Cells aggregates of checks.
 func (s *Sampler) export(q request) (r reply) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -65,9 +65,10 @@ func (s *Sampler) export(q request) (r reply) {
 	return r
 }
 
-// thresholdFor returns the lowest sampling threshold that leaves no more than most cells.
+// thresholdFor returns the lowest sampling threshold that leaves no more than most cells (aggregates of checks). Each
+// step up drops about half of the keys.
 func (t *tier) thresholdFor(most int) (threshold uint8) {
-	var counts [64]int // by level plus rank
+	var counts [64]int // counts[n] is the number of cells that a threshold above n drops
 	total := 0
 	for _, s := range t.slots {
 		for _, c := range s.cells {

@@ -10,7 +10,8 @@ import (
 // needs exact times and a peak per hour needs many hours. A tier keeps a day if memory allows. Otherwise it first drops
 // its oldest time slots, down to unit.leastSpan, and then samples fewer keys by raising its threshold.
 
-// A unit is a length of time for which peaks are measured. Its times are in milliseconds.
+// A unit is a length of time over which the peak usage of keys is measured: a second, a minute or an hour. Its times are
+// in milliseconds.
 type unit struct {
 	name, symbol string
 	length       int64
@@ -28,12 +29,12 @@ const (
 	retention = 24 * 3_600_000 // milliseconds
 	cellBytes = 16
 	slotBytes = 96
-	// leastCells is the average number of cells per slot below which a tier drops old slots instead of sampling fewer
-	// keys. With hundreds of busy limits, a shorter history is more useful than a thinner sample.
+	// When memory is short, fewer keys are sampled until time slots average leastCells entries. After that, the oldest
+	// slots are dropped instead: with hundreds of busy limits, a shorter history is more useful than a thinner sample.
 	leastCells = 32
 )
 
-// An operation is what the checks of a cell do with their tokens.
+// An operation is what a sampled check does: take tokens if available, charge them unconditionally, or refund them.
 type operation uint8
 
 const (
@@ -42,8 +43,8 @@ const (
 	refund
 )
 
-// A tag packs an operation (high bits) and a rank (low five bits). So the tag of a take equals its rank, as v0.4.0
-// sends and expects it.
+// A tag packs a check's operation (high bits) and rank (low five bits), which is about log2 of its key's recent check
+// count. The operation take is 0, which keeps tags compatible with v0.4.0, where they are only the rank.
 type tag uint8
 
 func tagOf(does operation, rank uint8) tag { return tag(does)<<5 | tag(rank) }
@@ -56,7 +57,7 @@ type cell struct {
 	ID          uint32 // high half of the key's hash; together with Level, it identifies the key
 	Checks      uint32
 	Tokens      float32
-	First, Last uint8 // times, in 255ths of the slot
+	First, Last uint8 // the times of the first and last check, in 255ths of the time slot
 	Level       uint8
 	Tag         tag
 }
@@ -64,15 +65,15 @@ type cell struct {
 // height returns the highest sampling threshold at which the cell is kept.
 func (c *cell) height() uint8 { return c.Level + c.Tag.rank() }
 
-// order returns a sort key of orderBits bits, which is equal for cells with the same key and tag. It omits the tag's
-// low bit, since ranks are even.
+// order returns a sort key of orderBits bits, which is equal for cells with the same key and tag. It omits the tag's low
+// bit, which is always 0.
 func (c *cell) order() uint64 { return uint64(c.ID)<<12 | uint64(c.Level)<<6 | uint64(c.Tag>>1) }
 
 const orderBits = 44
 
 type slot struct {
 	start, width int64
-	checks       int64 // all takes and charges, whether sampled or not
+	checks       int64 // the number of checks that request tokens, whether sampled or not
 	threshold    uint8
 	cells        []cell
 	compacted    int // how many cells the last compaction has left
@@ -80,7 +81,8 @@ type slot struct {
 
 func (s *slot) bytes() int64 { return slotBytes + cellBytes*int64(cap(s.cells)) }
 
-// compact applies the threshold, merges the cells of each key and tag, and frees spare memory.
+// compact drops the slot's cells (aggregates of checks) that are below its sampling threshold, merges those with the same
+// key and tag, and frees spare memory.
 func (s *slot) compact() {
 	unsorted := len(s.cells) > s.compacted
 	all := slices.DeleteFunc(s.cells, func(c cell) bool { return c.height() < s.threshold })
@@ -102,13 +104,13 @@ func (s *slot) compact() {
 	s.cells, s.compacted = slices.Clone(merged), len(merged)
 }
 
-// sortCells sorts by order. Comparisons would take most of the CPU time of a flush, so many cells get a radix sort.
+// sortCells sorts by cell.order. Long slices get a radix sort, since comparisons would take most of the CPU time of Sampler.flush.
 func sortCells(all []cell) []cell {
 	if len(all) < 256 {
 		slices.SortFunc(all, func(a, b cell) int { return cmp.Compare(a.order(), b.order()) })
 		return all
 	}
-	const digit = 11 // bits
+	const digit = 11 // bits per pass of the radix sort
 	other := make([]cell, len(all))
 	for shift := 0; shift < orderBits; shift += digit {
 		var next [1<<digit + 1]int32
@@ -157,7 +159,7 @@ type batchCell struct {
 type history struct {
 	limits map[string]*tiers
 	budget int64
-	share  int64 // memory limit of each tier, in bytes
+	share  int64 // the memory limit, in bytes, for the sample of one limit at one time resolution
 }
 
 func (h *history) setBudget(bytes int64) {
@@ -204,7 +206,7 @@ func (t *tier) add(u *unit, b *batch, share int64) {
 	t.bytes += s.bytes() - before
 }
 
-// closeSlot ends the newest slot, and lowers the threshold if the traffic has become small enough for that.
+// closeSlot compacts the newest time slot. If traffic has dropped, it lowers the sampling threshold, so that more keys are sampled.
 func (t *tier) closeSlot(u *unit, now, share int64) {
 	if len(t.slots) == 0 {
 		t.threshold = 0
@@ -212,7 +214,7 @@ func (t *tier) closeSlot(u *unit, now, share int64) {
 	}
 	s := t.slots[len(t.slots)-1]
 	t.compact(s)
-	steps := max(now-s.start-s.width, 0) / u.slot // slots without any checks
+	steps := max(now-s.start-s.width, 0) / u.slot // the threshold drops by one for each time slot without checks
 	if len(s.cells) < leastCells/2 || 3*cellBytes*int64(len(s.cells))*(u.leastSpan/u.slot) < share {
 		steps++
 	}
@@ -225,7 +227,7 @@ func (t *tier) compact(s *slot) {
 	t.bytes += s.bytes() - before
 }
 
-// fit shrinks the largest tiers until the history is within its memory budget.
+// fit shrinks the largest samples (one per limit and time resolution) until the history is within its memory budget.
 func (h *history) fit() {
 	for {
 		var total int64

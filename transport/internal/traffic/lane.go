@@ -13,24 +13,24 @@ import (
 	"github.com/tokenring/tokenring/node"
 )
 
-// This file is the part that runs for each check.
+// This file is the sampler's hot path: it decides whether to sample each check, and buffers the sampled ones for a second.
 
 func levelOf(hash uint64) uint8 { return uint8(bits.TrailingZeros32(uint32(hash))) }
 
-// ranks estimates the logarithm of each key's check count with Morris counters, indexed by hash. Each step takes twice
-// as many checks as the one before, so writes are rare. A collision only raises a rank, which is harmless.
+// ranks estimates the logarithm of each key's check count with Morris counters, indexed by hash. Each step takes twice as
+// many checks as the one before, so writes are rare. A collision only makes a key more likely to be sampled.
 type ranks [1 << 15]atomic.Uint32
 
 const highestRank = 30
 
-// count increments a key's counter probabilistically, and returns the rank of the check.
+// count increments a key's counter probabilistically, and returns the check's rank: about log2 of the key's recent check count.
 func (r *ranks) count(hash uint64, random uint32) uint8 {
 	counter := &r[hash>>49]
 	rank := counter.Load()
 	if random&(2<<rank-1) == 0 && rank < highestRank {
 		counter.Store(rank + 1)
 	}
-	return uint8(rank) &^ 1 // only even ranks, since each new rank needs another cell
+	return uint8(rank) &^ 1 // round down to even, to save memory: a key's checks are stored separately for each rank
 }
 
 func (r *ranks) halve() {
@@ -55,28 +55,28 @@ type lane struct {
 	_       [64]byte         // padding against false sharing
 }
 
-// An inflow has the checks of one limit in a lane.
+// An inflow counts one limit's checks of the current second, in one shard (lane) of the buffer.
 type inflow struct {
 	name        string
 	seed        uint64
 	threshold   uint8
 	cells       int
-	checks      int64 // takes and charges
+	checks      int64 // the number of checks that request tokens, whether sampled or not
 	refunds     int64
 	first, last int64
-	to          *batch   // the destination, set only during drain
+	to          *batch   // the batch into which lane.drain is moving these checks; otherwise nil
 	_           [48]byte // pads to two cache lines, against false sharing
 }
 
 func (in *inflow) empty() bool { return in.checks+in.refunds == 0 }
 
-// A laneCell has the checks of one key and tag.
+// A laneCell aggregates the current second's sampled checks that have the same key and tag.
 type laneCell struct {
 	of *inflow
 	batchCell
 }
 
-// A pendingCheck is sampled, but not yet counted in its cell.
+// A pendingCheck has been chosen for the sample, but not yet added to the totals of its key.
 type pendingCheck struct {
 	of         *inflow
 	hash       uint64
@@ -90,7 +90,7 @@ func newLane(r *ranks) *lane {
 	return &lane{ranks: r, random: *rand.NewPCG(rand.Uint64(), 0), limits: map[string]*inflow{}, index: map[uint64]int32{}}
 }
 
-// addFirst samples the leading checks that have the same limit, and returns how many they are. It needs the lock.
+// addFirst samples the leading checks that have the same limit, and returns how many they are. The caller holds l.mu.
 func (l *lane) addFirst(checks []node.Check, answers []node.Answer, now int64) (n int) {
 	in := l.inflow(answers[0].Limit)
 	now = max(now, in.last) // another call may have read the clock later, and got the lock earlier
@@ -136,10 +136,11 @@ func (l *lane) inflow(limit string) *inflow {
 	return l.last
 }
 
-// keepPending adds the pending checks to their cells. Batching them lets the CPU overlap the cache misses.
+// keepPending adds the pending checks to the totals of their keys. Batching them lets the CPU overlap the cache misses.
 func (l *lane) keepPending() {
 	for i := range l.pending {
-		if p := &l.pending[i]; levelOf(p.hash)+p.tag.rank() >= p.of.threshold { // keep may have raised the threshold
+		// Test again: an earlier l.keep may have raised the sampling threshold.
+		if p := &l.pending[i]; levelOf(p.hash)+p.tag.rank() >= p.of.threshold {
 			l.keep(p.of, p.hash, p.tag, p.cost, p.time)
 		}
 	}
@@ -161,7 +162,7 @@ func (l *lane) keep(in *inflow, hash uint64, t tag, cost, now int64) {
 	}
 }
 
-// thin raises the thresholds of the limits with the most cells, until there is room.
+// thin frees a quarter of the buffer by sampling fewer keys of the limits that have the most entries in it.
 func (l *lane) thin() {
 	for len(l.cells) > l.most*3/4 {
 		largest := 0
@@ -187,8 +188,8 @@ func (l *lane) thin() {
 	}
 }
 
-// drain moves all checks to the batches of their limits. It also raises each sampling threshold to that of the history,
-// which would discard the extra checks anyway.
+// drain empties the buffer into one batch per limit. It also raises each limit's sampling threshold to lowestThreshold,
+// since long-term storage would discard the checks below that anyway.
 func (l *lane) drain(to map[string]*batch, lowestThreshold func(limit string) uint8) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -8,15 +8,15 @@ import "math"
 // A meter simulates the usage of one key under one kind of limit, in tokens.
 type meter interface {
 	reset()
-	// advance moves the clock to an arrival, and returns the usage just before it.
+	// advance moves the simulated clock to a group of checks, and returns the usage just before them.
 	advance(a *arrival) float64
-	// add adds tokens at that time, or refunds them if they are negative.
+	// add consumes tokens at the simulated time, or refunds them if they are negative.
 	add(tokens float64)
-	// countsDenied reports whether a take that shadow mode would deny is added nevertheless.
+	// countsDenied reports whether checks over the limit still count as usage, as they do for a quota in shadow mode.
 	countsDenied() bool
 }
 
-// peak returns the lowest capacity with which a meter would deny nothing.
+// peak replays the checks of one key on the simulated limit m, and returns the lowest capacity that would deny none.
 func peak(all []arrival, m meter) int64 {
 	m.reset()
 	var most float64
@@ -31,7 +31,7 @@ func peak(all []arrival, m meter) int64 {
 	return int64(math.Round(most))
 }
 
-// denials returns how many checks a meter with this capacity would deny.
+// denials replays the checks of one key on the simulated limit m, and returns how many this capacity would deny.
 func denials(all []arrival, m meter, capacity float64) (denied float64) {
 	m.reset()
 	for i := range all {
@@ -85,12 +85,12 @@ func (m *rateMeter) advance(a *arrival) float64 {
 	return m.used
 }
 
-// add caps the bucket's debt at one burst.
+// add consumes tokens. The bucket can be overdrawn by at most one burst.
 func (m *rateMeter) add(tokens float64) { m.used = min(m.used+tokens, 2*m.burst) }
 
-// A quotaMeter has periods of one length.
+// A quotaMeter simulates a quota whose usage resets at fixed intervals.
 type quotaMeter struct {
-	origin, length int64 // a period begins at the origin, which precedes all arrivals
+	origin, length int64 // in milliseconds: the start of some period before the first check, and the length of each period
 	period         int64
 	used           float64
 }

@@ -25,22 +25,22 @@ type span struct {
 	does   operation
 }
 
-// A sample has the cells of all nodes for one limit and unit.
+// A sample has the sampled checks of all nodes for one limit and time resolution.
 type sample struct {
 	spans   []span // grouped by key
 	slot    int64  // length of a time slot
 	from    int64  // start of the first slot with checks
 	watched int64  // start of the time that the sample covers; never later than from
 	until   int64
-	checks  int64 // all takes and charges, whether sampled or not
+	checks  int64 // the number of checks that request tokens, whether sampled or not
 	refunds bool  // the sample contains refunds
 	exact   bool  // no key was left out
 	whole   bool  // exact, and no earlier checks were dropped
 	missing []survey.Missing
-	older   []string // nodes that sample no refunds
+	older   []string // the ids of the nodes whose release is too old to sample refunds
 }
 
-// collect returns the sample of a limit for one of the units.
+// collect fetches and merges all nodes' samples of a limit, at the time resolution units[unit].
 func (s *Sampler) collect(ctx context.Context, limit string, unit int) *sample {
 	s.mu.Lock()
 	cells := int(s.history.budget/cellBytes) / len(s.cluster.Members())
@@ -122,7 +122,7 @@ func (s *sample) merge(slots []wireSlot, from int64) {
 
 // add adds the checks of a slot, ignoring those before from. It assumes that the checks of a cell are evenly spaced.
 func (s *sample) add(w *wireSlot, from int64) {
-	var sampled, kept float64 // takes and charges
+	var sampled, kept float64 // the slot's sampled checks without refunds: all of them, and those not before from
 	for _, c := range w.cells() {
 		first, last := w.Start+int64(c.First)*w.Width/255, w.Start+int64(max(c.Last, c.First))*w.Width/255
 		checks, does := float64(c.Checks), c.Tag.operation()
@@ -157,7 +157,7 @@ func (s *sample) add(w *wireSlot, from int64) {
 	}
 }
 
-// keys yields the spans of one key after another.
+// keys yields the sampled checks, one key at a time.
 func (s *sample) keys() iter.Seq[[]span] {
 	return func(yield func([]span) bool) {
 		for rest := s.spans; len(rest) > 0; {

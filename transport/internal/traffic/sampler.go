@@ -36,14 +36,14 @@ const (
 	ageEvery      = 5 * time.Minute // how often the keys' check counts are halved, so that they reflect recent traffic
 	surveyTimeout = 5 * time.Second
 	mostLanes     = 4
-	// A lane (a shard of the per-second buffer) may have one cell per bytesPerLaneCell of the memory budget. Larger lanes
-	// cost more CPU time. The history gets two thirds of the budget, and all lanes need far less than the rest.
+	// Each shard (lane) of the buffer for the current second may have one entry per bytesPerLaneCell of the memory budget. Larger
+	// shards cost more CPU time. Older samples get two thirds of the budget, and all shards need far less than the rest.
 	bytesPerLaneCell = 2048
 )
 
 // A Sampler samples the traffic of one node, and analyses that of all. Its methods may be called concurrently.
 type Sampler struct {
-	begin     time.Time // times are milliseconds since then, on the monotonic clock
+	begin     time.Time // the sampler's timestamps are milliseconds since begin, on the monotonic clock
 	cluster   *survey.Cluster
 	topic     *survey.Topic[request, reply]
 	analysing chan struct{} // allows one analysis at a time, since it loads the samples of all nodes
@@ -52,7 +52,8 @@ type Sampler struct {
 
 	ranks *ranks
 	lanes []*lane
-	// nearby gives each core mostly the same lane. Sampling would take several times as long if cores shared cache lines.
+	// nearby gives each CPU core mostly the same buffer shard from lanes. Sampling would take several times as long if
+	// cores shared cache lines.
 	nearby sync.Pool
 
 	mu      sync.Mutex // guards history; locked before any lane.mu
@@ -88,8 +89,8 @@ func (s *Sampler) SetBytes(bytes int64) {
 
 func (s *Sampler) now() int64 { return time.Since(s.begin).Milliseconds() }
 
-// Answered samples takes and charges, both allowed and denied ones, and refunds. Banned keys are left out, since no
-// limit needs room for them. So are checks that a pause has denied: no parameters would have allowed them, and their
+// Answered samples the checks that request or refund tokens, whether allowed or denied. Banned keys are left out, since
+// no limit needs room for them. So are checks that a pause has denied: no parameters would have allowed them, and their
 // callers repeat them after the pause.
 func (s *Sampler) Answered(checks []node.Check, answers []node.Answer) {
 	if isPausedMultiLimitCheck(checks, answers) {
@@ -104,11 +105,11 @@ func (s *Sampler) Answered(checks []node.Check, answers []node.Answer) {
 	}
 }
 
-// isDeniedByPause reports whether a pause has kept a check from taking its tokens. A charge is counted in any case.
+// isDeniedByPause reports whether a check took no tokens because its key is paused. A charge takes its tokens even then.
 func isDeniedByPause(c *node.Check, a *node.Answer) bool { return a.Paused && !a.Allowed && !c.Charge }
 
-// isPausedMultiLimitCheck reports whether the checks are the parts of one check, of which a pause has denied any. The node
-// reports each multi-limit check in a call of its own.
+// isPausedMultiLimitCheck reports whether checks form one multi-limit check that was denied because one of its keys is
+// paused. The node passes each multi-limit check to Answered separately, so checks has nothing else.
 func isPausedMultiLimitCheck(checks []node.Check, answers []node.Answer) bool {
 	if len(checks) == 0 || !checks[0].Joint {
 		return false
@@ -143,7 +144,7 @@ func (s *Sampler) Run(ctx context.Context) {
 	}
 }
 
-// flush moves the buffered checks of all lanes to the history. The caller holds s.mu.
+// flush moves the buffered checks to the long-term sample, s.history. The caller holds s.mu.
 func (s *Sampler) flush() {
 	batches := map[string]*batch{}
 	for _, l := range s.lanes {

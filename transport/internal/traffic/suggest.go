@@ -16,8 +16,8 @@ import (
 type Suggestion struct {
 	Limit    string           `json:"limit"`
 	Kind     Kind             `json:"kind"`
-	Enough   bool             `json:"enough"`   // at least one of Peaks has proposals
-	Complete bool             `json:"complete"` // nothing is missing; otherwise peaks and denials may be too low
+	Enough   bool             `json:"enough"`   // there was enough traffic to propose a rate in at least one of Peaks
+	Complete bool             `json:"complete"` // no node's sample is missing; otherwise peaks and denials may be too low
 	Missing  []survey.Missing `json:"missing"`
 	Peaks    []Peaks          `json:"peaks"` // per second, minute and hour; their candidates are rates
 	// Period has the peaks and proposals of a quota or a window, if the sample covers its period.
@@ -45,17 +45,17 @@ type Peaks struct {
 	Histogram []Bin `json:"histogram"`
 
 	Candidates []Candidate `json:"candidates"`
-	Note       string      `json:"note,omitempty"` // why none is proposed
+	Note       string      `json:"note,omitempty"` // why Candidates has no proposed limit
 }
 
-// A Bin counts the keys whose peak is from From to To.
+// A Bin is a histogram bucket: the number of keys whose peak usage is between From and To tokens, inclusive.
 type Bin struct {
 	From int64 `json:"from"`
 	To   int64 `json:"to"`
 	Keys int64 `json:"keys"`
 }
 
-// With less traffic than this, percentiles say little.
+// No limit is proposed from fewer checks or keys than this, since the percentiles would be unreliable.
 const (
 	leastChecks = 1000
 	leastKeys   = 20
@@ -64,7 +64,8 @@ const (
 const refundCaveat = "The prediction subtracts all refunds, even those of checks that the proposed limit would deny. Once enforced, " +
 	"the limit denies the same keys, but may deny more of their requests."
 
-// Suggest analyses the traffic of a limit on all nodes. Own is a further candidate, or nil. The error is that of ctx.
+// Suggest analyses the traffic of a limit on all nodes. own is a limit that the caller wants evaluated too, or nil. The
+// error is that of ctx.
 func (s *Sampler) Suggest(ctx context.Context, limit string, own *Candidate) (Suggestion, error) {
 	select {
 	case s.analysing <- struct{}{}:
@@ -77,7 +78,7 @@ func (s *Sampler) Suggest(ctx context.Context, limit string, own *Candidate) (Su
 	var traffic *sample
 	var seen [len(units)]int64
 	for i := range units {
-		if traffic == nil || !traffic.whole { // a complete sample is reused: the next unit has the same checks, with coarser times
+		if traffic == nil || !traffic.whole { // reuse a sample that has every check: a coarser time resolution would add nothing
 			traffic = s.collect(ctx, limit, i)
 			all.addDefects(traffic)
 		}
@@ -121,7 +122,7 @@ func (all *Suggestion) addCaveat(text string) {
 	}
 }
 
-// addUnit adds the peaks for one of the units, with the rates that suit it.
+// addUnit adds the keys' peak usage per second, minute or hour (units[unit]), and the rates proposed from it.
 func (all *Suggestion) addUnit(s *sample, unit int, own *Candidate) {
 	u := &units[unit]
 	p := s.peaks(u.name, &windowMeter{length: u.length})
@@ -159,7 +160,8 @@ func (all *Suggestion) addPeriod(s *sample, form *Form) {
 	all.Period, all.Note = &p, p.Note
 }
 
-// judgeOwn marks the caller's candidate if the sample is too short for it. Seen has the milliseconds that each unit covers.
+// judgeOwn sets Unrated on the limit that the caller has proposed, if the sample is too short to evaluate it. seen has
+// the length of the sample at each time resolution, in milliseconds.
 func (all *Suggestion) judgeOwn(own *Candidate, seen []int64) {
 	unit := unitFor(own.fill)
 	if listed := all.Peaks[unit].Candidates; len(listed) > 0 {
@@ -167,8 +169,8 @@ func (all *Suggestion) judgeOwn(own *Candidate, seen []int64) {
 	}
 }
 
-// tooShort explains why a sample of the length seen cannot evaluate a limit whose refill time is needed, or returns "".
-// Both are in milliseconds.
+// tooShort explains why a sample of the length seen cannot evaluate a limit that takes the time "needed" to refill, or
+// returns "". Both are in milliseconds.
 func tooShort(seen, needed int64) string {
 	switch {
 	case needed > retention:
@@ -185,7 +187,8 @@ func durationText(ms int64) string {
 	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(text)
 }
 
-// peaks returns the distribution of the keys' highest usage on a meter. It has a note if the traffic is too little for proposals.
+// peaks returns the distribution of the keys' highest usage under the simulated limit m. It sets Note if there is too
+// little traffic to propose limits.
 func (s *sample) peaks(per string, m meter) Peaks {
 	d := s.distribution(m)
 	p := Peaks{
