@@ -15,13 +15,14 @@ import (
 	"github.com/tokenring/tokenring/node/limits"
 )
 
-// ErrBusy says that a command has not got its turn in time, and has changed nothing.
+// ErrBusy says that a command has timed out waiting for the cluster-wide lock on a limit, and has changed nothing.
 var ErrBusy = errors.New("other edits of the limit take too long, so nothing was changed: try again")
 
-// A Queue is a FIFO lock on limits and overrides. Only turns with overlapping scopes wait for each other. The zero value is ready.
+// A Queue is a FIFO lock on limits and overrides. Lock requests (turns) wait for each other only if they cover the same
+// limit or override. The zero value is ready.
 type Queue struct {
 	mu    sync.Mutex // guards turns
-	turns []*turn    // running and waiting
+	turns []*turn    // the requests that hold or await the lock, oldest first
 }
 
 type turn struct {
@@ -29,7 +30,7 @@ type turn struct {
 	ended chan struct{}
 }
 
-// overlap reports whether two scopes share an entry: see limits.RegistryConfig.Turn.
+// overlap reports whether two lock scopes conflict. An empty Limit covers all limits, and an empty Key all overrides of a limit.
 func overlap(a, b limits.ID) bool {
 	if a.Limit == "" || b.Limit == "" {
 		return true
@@ -37,7 +38,7 @@ func overlap(a, b limits.ID) bool {
 	return a.Limit == b.Limit && (a.Key == "" || b.Key == "" || a.Key == b.Key)
 }
 
-// Wait returns when all earlier turns that overlap the scope have ended. Call end once, unless there is an error.
+// Wait locks a limit or override, after all earlier conflicting requests have ended. Unless it fails, call end once to unlock.
 func (q *Queue) Wait(ctx context.Context, scope limits.ID) (end func(), err error) {
 	own := &turn{scope, make(chan struct{})}
 	q.mu.Lock()
@@ -61,11 +62,12 @@ func (q *Queue) Wait(ctx context.Context, scope limits.ID) (end func(), err erro
 	return end, nil
 }
 
-// An Arbiter acquires a turn from the Queue of one member. It returns that member's edits of the scope, or nil if the
-// member is this node.
+// An Arbiter acquires one member's part of the cluster-wide lock on a limit or override (the scope). It returns that
+// member's edits of the scope, or nil if the member is this node.
 type Arbiter func(ctx context.Context, scope limits.ID) (edits []byte, end func(), err error)
 
-// Take waits for a turn. The arbiters are those of all members, in the order of their ids.
+// Take acquires the cluster-wide lock on a limit or override, and returns the granting members' edits of it. end unlocks
+// it. arbiters has one entry per member, in the order of their ids.
 func Take(ctx context.Context, scope limits.ID, arbiters []Arbiter) (messages [][]byte, end func(), err error) {
 	const needed = 2
 	var ends []func()
@@ -80,7 +82,7 @@ func Take(ctx context.Context, scope limits.ID, arbiters []Arbiter) (messages []
 			end()
 			return nil, nil, ErrBusy
 		} else if err != nil {
-			continue // assume that other nodes cannot reach this member either
+			continue // lock the next member instead, assuming that other nodes cannot reach this one either
 		}
 		if edits != nil {
 			messages = append(messages, edits)
