@@ -18,7 +18,8 @@ import (
 	"time"
 )
 
-// Vacancies beyond these bounds stay unused. Clients can invent keys, and abandon reservations as fast as they can make them.
+// At most this many abandoned reservations (vacancies) are kept for reuse, in total and per queue. Clients can invent
+// keys, and abandon reservations as fast as they can make them.
 const (
 	mostVacancies       = 20_000
 	mostVacanciesOfLine = mostVacancies / 10
@@ -28,7 +29,7 @@ const (
 type Line struct {
 	Limit, Key string
 	Cost       int64
-	// The parameters of the rate, so that a vacancy does not outlast an edit or a change of plan.
+	// The rate's parameters are part of the identity, so that an abandoned reservation is not reused after they have changed.
 	Burst    int64
 	FillTime time.Duration
 	// Terms replaces Cost, Burst and FillTime if Limit names several limits. It is any text that has the parameters of
@@ -38,12 +39,12 @@ type Line struct {
 
 // A List has the waiting callers of a process. The zero value is empty. It is safe for concurrent use.
 type List struct {
-	// NotBefore, if not nil, returns the time before which the vacancies of a line stay unused, such as the end of a pause. It
-	// is called with the list's lock held.
+	// NotBefore, if not nil, returns the time before which a queue's abandoned reservations must not be reused, as while
+	// its key is paused. It is called with the list's lock held.
 	NotBefore func(Line) time.Time
 
 	mu        sync.Mutex      // guards what follows, and all queues and tickets
-	queues    map[Line]*queue // none is empty
+	queues    map[Line]*queue // a queue is deleted when it becomes empty
 	vacancies int
 }
 
@@ -51,7 +52,7 @@ type queue struct {
 	line    Line
 	tickets list.List     // of *Ticket, in the order of their arrival
 	vacant  []reservation // abandoned reservations, by start time
-	timer   *time.Timer   // fires at vacant[0]; nil before the first vacancy
+	timer   *time.Timer   // fires at the start time of vacant[0]; nil until a reservation is abandoned
 }
 
 type reservation struct {
@@ -114,17 +115,17 @@ func (l *List) Standby(line Line, maxWait time.Duration, costs ...int64) *Ticket
 // Due returns a channel that receives a value when the caller may start.
 func (t *Ticket) Due() <-chan time.Time { return t.timer.C }
 
-// Start returns the time at which the ticket is due at the latest.
+// Start returns when the caller may proceed. The time moves earlier if the ticket takes over an abandoned reservation.
 func (t *Ticket) Start() time.Time {
 	t.list.mu.Lock()
 	defer t.list.mu.Unlock()
 	return t.start
 }
 
-// Use ends a ticket whose caller starts.
+// Use removes the ticket from its queue when the caller proceeds with its request.
 func (t *Ticket) Use() { t.end(false) }
 
-// Abandon ends a ticket whose caller will not start.
+// Abandon removes the ticket of a caller that gives up, and offers its reservation to other callers.
 func (t *Ticket) Abandon() { t.end(true) }
 
 func (t *Ticket) end(unused bool) {
@@ -139,11 +140,11 @@ func (t *Ticket) end(unused bool) {
 	l.update(t.queue)
 }
 
-// promote gives the vacancies that are due to the newest tickets that still wait.
+// promote gives each abandoned reservation whose start time has come to the newest waiting caller that it covers.
 func (l *List) promote(q *queue) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(q.vacant) == 0 { // the timer was stopped too late, and the line may have another queue by now
+	if len(q.vacant) == 0 { // a stale timer has fired; l.update(q) could delete a newer queue for the same key
 		return
 	}
 	for now := time.Now(); len(q.vacant) > 0 && !q.vacant[0].start.After(now); {
@@ -152,7 +153,7 @@ func (l *List) promote(q *queue) {
 			continue
 		}
 		for next := q.tickets.Back(); next != nil; next = next.Prev() {
-			// Stop fails if the caller has been woken for its own start time.
+			// Skip a ticket whose timer cannot be stopped: its caller has already been woken for its own reservation.
 			if t := next.Value.(*Ticket); t.start.After(now) && vacancy.covers(t.needs) && t.timer.Stop() {
 				l.vacate(q, t.reservation)
 				t.reservation = vacancy
