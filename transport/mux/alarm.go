@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// A mux has one timer for the timeouts of all calls and for ackWait. It is only ever moved earlier, and is not stopped
-// when a call ends, so it is reset far less often than a message is sent. A timer per call or message would often have
-// to wake the thread that is blocked in the network poller.
+// A mux has one timer for the timeouts of all calls and for the writer's wait between batches (ackWait). It is only ever
+// moved earlier, and is not stopped when a call ends, so it is reset far less often than a message is sent. A timer per
+// call or message would often have to wake the thread that is blocked in the network poller.
 
-// setAlarm makes the timer fire no later than at. The lock is held.
+// setAlarm makes the timer fire no later than at. The caller holds m.mu.
 func (m *Mux[Q, A]) setAlarm(at time.Time) {
 	if !m.alarmAt.IsZero() && !at.Before(m.alarmAt) {
 		return
@@ -45,16 +45,16 @@ func (m *Mux[Q, A]) ring() {
 }
 
 const (
-	// shortestPause is by how much a timer must be late to show that this process was not running, or has a backlog.
+	// shortestPause is how late a timer must fire for this process to count as stalled or overloaded, which extends timeouts.
 	shortestPause = 5 * time.Millisecond
 	// maxExcuses bounds how often a call's timeout is extended, so that it ends even under constant CPU starvation. One
 	// extension is not enough: a request and its response pass several goroutines, and each can be delayed.
 	maxExcuses = 8
 )
 
-// excusePause extends the timeout of a call that has expired while this process was stalled, and reports whether it
-// has. The response may already be waiting to be read. The extension is the time by which the call is overdue, up to
-// its original timeout. The lock is held.
+// excusePause extends the timeout of a call that has expired while this process was stalled, and reports whether it has.
+// The response may already be waiting to be read. The extension is the time by which the call is overdue, up to its
+// original timeout. The caller holds m.mu.
 func (m *Mux[Q, A]) excusePause(c *call[Q, A], now time.Time) bool {
 	overdue := now.Sub(c.expires)
 	if overdue < shortestPause || c.within <= 0 || c.excuses == maxExcuses {

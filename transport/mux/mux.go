@@ -56,10 +56,10 @@ type Stream[Q, A any] interface {
 type Config[Q, A any] struct {
 	// Open returns a new stream, which must end with the context.
 	Open func(context.Context) (Stream[Q, A], error)
-	// Tag is called just before a question is sent. It returns the question with its number, and with the
-	// time that is left to answer it. It runs in the goroutine that calls Send next, and before the question's Do returns.
+	// Tag is called just before a request (question) is sent. It returns the request with its sequence number and
+	// remaining timeout filled in. It runs in the goroutine that then calls Send, and before the request's Do returns.
 	Tag func(q Q, number uint64, left time.Duration) Q
-	// Number returns the number that an answer carries.
+	// Number returns the sequence number of the request to which a response belongs.
 	Number func(A) uint64
 	// Linked reports whether a question must travel in the same message as the next one of its call. It may be nil. Only a
 	// series that is longer than MaxBatch is split.
@@ -100,7 +100,7 @@ const (
 
 // A call is the state of one invocation of Do. Calls are pooled.
 type call[Q, A any] struct {
-	done chan struct{} // signalled when no question is left; capacity 1
+	done chan struct{} // signalled when all requests of the call are answered or have failed; capacity 1
 
 	// Mux.mu guards the fields below. Once done is signalled, err and reusable do not change.
 	questions []Q
@@ -127,7 +127,7 @@ func (c *call[Q, A]) timeLeft(now time.Time) time.Duration {
 	return c.expires.Sub(now)
 }
 
-// An inFlight is a question that was sent. The zero value stands for one that has its answer.
+// An inFlight is a request that was sent and awaits its response. It is zeroed when the response arrives.
 type inFlight[Q, A any] struct {
 	call  *call[Q, A]
 	round uint64
@@ -148,7 +148,7 @@ type Mux[Q, A any] struct {
 	pending []inFlight[Q, A] // questions without an answer, by number, from the one that was sent first
 	first   uint64           // number of the first question in pending
 	wake    chan struct{}    // signals that the writer can send a message; capacity 1
-	ackBy   time.Time        // until when the writer waits for an answer; zero if one has come since its last message
+	ackBy   time.Time        // the writer delays its next batch until this time or until a response arrives, which zeroes it
 	open    byExpiry[Q, A]
 	alarm   *time.Timer // nil before the first call
 	alarmAt time.Time   // when alarm fires; zero if it is not set
@@ -259,7 +259,7 @@ func (m *Mux[Q, A]) enqueue(c *call[Q, A], questions []Q, answers []A, answered 
 	return nil
 }
 
-// abandon ends a call whose caller gives up, unless it has ended. The lock is held.
+// abandon ends a call whose caller gives up, unless it has ended. The caller holds m.mu.
 func (m *Mux[Q, A]) abandon(c *call[Q, A], err error) {
 	if c.left == 0 {
 		return
@@ -272,12 +272,12 @@ func (m *Mux[Q, A]) abandon(c *call[Q, A], err error) {
 	m.settle(c, c.left)
 }
 
-// settle counts questions of a call that need no further answer, and wakes the caller after the last. The lock is held.
+// settle counts some requests of a call as answered or failed, and wakes the caller after the last. The caller holds m.mu.
 func (m *Mux[Q, A]) settle(c *call[Q, A], questions int) {
 	c.left -= questions
 	if c.left == 0 {
 		m.open.remove(c)
-		c.reusable = !c.queued // otherwise the writer finds it in the queue and drops it
+		c.reusable = !c.queued // a call that is still in the send queue must not be pooled: the writer will read it
 		c.done <- struct{}{}
 	}
 }
@@ -299,7 +299,7 @@ func (m *Mux[Q, A]) batch(into []Q) []Q {
 		}
 		left := c.timeLeft(now)
 		if c.left == 0 || left < 0 {
-			c.queued = false // its caller has given up, or is about to
+			c.queued = false // drop the call: its caller has given up, or its timeout has expired
 			continue
 		}
 		turn := m.turnOf(c.questions[c.sent:], m.config.MaxBatch-len(into))
@@ -319,7 +319,8 @@ func (m *Mux[Q, A]) batch(into []Q) []Q {
 	rest := copy(m.queue, m.queue[n:])
 	clear(m.queue[rest:])
 	m.queue = m.queue[:rest]
-	if len(into) > 0 && len(m.queue) == 0 { // wait only if the queue is empty; the rest after a full message is sent at once
+	if len(into) > 0 && len(m.queue) == 0 {
+		// Delay the next batch until a response arrives, unless this one was too full for all requests.
 		m.ackBy = now.Add(ackWait)
 	}
 	m.callWriter(now)

@@ -17,7 +17,7 @@ func (m *Mux[Q, A]) run(ctx context.Context) {
 			m.enter(down, ErrDown, ErrLost)
 		} else if time.Since(begin) > m.config.MaxBackoff {
 			backoff = m.config.MinBackoff
-			continue // it worked for a while, so it is worth trying again at once
+			continue // the stream was up for a while, so reconnect without backoff
 		}
 		select {
 		case <-ctx.Done():
@@ -54,7 +54,7 @@ func (m *Mux[Q, A]) serve(ctx context.Context) bool {
 		}
 	})
 	m.write(ctx, s)
-	// Answers that arrived before the stream ended still count.
+	// Wait for the reader to deliver the responses that arrived before the stream ended.
 	<-read
 	m.enter(connecting, nil, unanswered)
 	m.config.OnState(false)
@@ -88,7 +88,7 @@ func (m *Mux[Q, A]) write(ctx context.Context, s Stream[Q, A]) {
 	}
 }
 
-// callWriter wakes the writer if questions are queued: at once, or when its wait for an answer is over. The lock is held.
+// callWriter wakes the writer if questions are queued: at once, or when its wait for an answer is over. The caller holds m.mu.
 func (m *Mux[Q, A]) callWriter(now time.Time) {
 	switch {
 	case len(m.queue) == 0:
@@ -102,7 +102,7 @@ func (m *Mux[Q, A]) callWriter(now time.Time) {
 	}
 }
 
-// stopWaiting ends the writer's wait for an answer. The lock is held.
+// stopWaiting ends the writer's wait for an answer. The caller holds m.mu.
 func (m *Mux[Q, A]) stopWaiting() {
 	m.ackBy = time.Time{}
 	m.callWriter(m.ackBy)
