@@ -24,12 +24,12 @@ import (
 //
 // Other kinds of limits recover by themselves, and the late refund of a rate could exceed its burst (invariant I2).
 
-// A span is the start and the end of one take in a group, or of several linked ones.
+// A span is the index range in group.takes of one check: a single take, or several that the owner applies together.
 type span struct{ begin, end int }
 
-// revocableTakes returns the checks of a group that may have counted in a quota without a response. It leaves out those
-// that their owner is known to deny, so that a flood on an exhausted key causes no cancellations. A take that only this node
-// will deny stays revocable, since its owner may have tokens for it.
+// revocableTakes returns the checks of a group that got no response, but that the owner may have counted against a quota. They must
+// be cancelled if this node denies them. Checks that the owner is known to deny are left out, so that a flood on an exhausted key
+// causes no cancellations. Checks that only this node will deny are included, since the owner may allow them.
 func (n *Node) revocableTakes(b *batch, g *group) (all []span) {
 	if b.purpose != fallback.Check || !n.ownersCancel() {
 		return nil
@@ -62,8 +62,8 @@ func isRevocable(t *bucket.Take) bool {
 // canDeny reports whether the denial of a take denies its check, and stops the takes that it is linked with.
 func canDeny(t *bucket.Take, a *Answer) bool { return t.Op().Consumes() && !t.Charge && !a.Shadow }
 
-// cancelDenied queues a cancellation for each revocable take of the checks that were denied. A take that is owed needs
-// none: it counts once in any case, and the rollback of its check refunds it.
+// cancelDenied queues cancellations for those of the checks that this node has denied, since the owner may have counted them. A take
+// that is queued for later delivery needs none: it counts exactly once, and the rollback of its check refunds it.
 func (n *Node) cancelDenied(b *batch, g *group, checks []span) {
 	for _, check := range checks {
 		denied := false
@@ -83,8 +83,8 @@ func (n *Node) cancelDenied(b *batch, g *group, checks []span) {
 // has responded late is probably overloaded.
 const cancellationsPerRound = 256
 
-// sendCancellations makes one attempt to cancel takes in doubt, and reports whether refunds are owed as a
-// result. Neither Settle nor Close waits for it.
+// sendCancellations makes one attempt to cancel the takes of denied checks that their owners may have counted. It
+// reports whether any had counted, so that a refund is now queued. Neither Settle nor Close waits for it.
 func (n *Node) sendCancellations() (owesRefunds bool) {
 	due := n.owed.WithdrawCancellations()
 	if len(due) == 0 {
@@ -150,8 +150,9 @@ func (n *Node) cancelAt(ctx context.Context, to uint64, all []debts.Cancellation
 // serveCancellations answers from this node's receipts whether cancelled takes have counted, even if their partitions
 // have moved since. It changes no bucket, so the sender may ask again.
 //
-// A receipt has no time. But Age says when the take was sent, and neither message counts after more than the timeout on
-// the network: see isTooLate in package peer. If a period has ended within that margin, the take gets no refund.
+// The refund must name the quota period of the take, which this node has not recorded. Take.Age gives the time of the take to
+// within the timeout, since slower messages are discarded: see isTooLate in package peer. If a period has ended within
+// that margin, the period is uncertain, and the take gets no refund.
 func (n *Node) serveCancellations(takes []bucket.Take, outs []bucket.Outcome) {
 	for i := range takes {
 		t := &takes[i]
@@ -166,8 +167,8 @@ func (n *Node) serveCancellations(takes []bucket.Take, outs []bucket.Outcome) {
 	}
 }
 
-// latestQuotaTime returns the latest time by which quotas may have counted when this node's clock showed at. A period
-// begins here as soon as it has begun on a node whose clock is ahead: see [bucket.Clock.Latest].
+// latestQuotaTime returns the latest time that quotas may have used to choose their period when this node's clock showed at. That
+// can be after at, since a period begins here once it has begun on a node whose clock is ahead: see [bucket.Clock.Latest].
 func (n *Node) latestQuotaTime(at time.Time) time.Time {
 	if n.config.Clock == nil {
 		return at
@@ -184,8 +185,8 @@ func (n *Node) now() time.Time {
 	return n.config.Clock.Now()
 }
 
-// periodOf returns an id by which a refund reaches the period of a take at a time. If the bucket may have a billing day
-// of its own, that is the greatest id of all billing days, which lies in each of their periods.
+// periodOf returns the period id for refunding a take that was counted at the given time. If the bucket may have its own billing
+// day, which is unknown here, it returns the greatest id over all billing days. That id is valid for each of them.
 func periodOf(t *bucket.Take, at time.Time) bucket.PeriodID {
 	period := t.Limit.PeriodAt(at)
 	for day := 1; t.Tier.KeepsDay && day <= bucket.MaxAnchorDay; day++ {

@@ -36,8 +36,8 @@ func (l *countedLimits) placementOf(name string) string {
 	return cmp.Or(l.named(name).colocateWith, name)
 }
 
-// siteOf returns the placement name and the key of a check's bucket. Checks with the same site have the same partition.
-// It is zero for inline and undefined limits.
+// siteOf returns a check's site: the limit name (after colocate_with) and the key that are hashed to find its partition.
+// The site is zero for inline and undefined limits.
 func (l *countedLimits) siteOf(c *Check) bucketID {
 	name := limitName(c)
 	rule := l.Resolve(name, "")
@@ -47,8 +47,8 @@ func (l *countedLimits) siteOf(c *Check) bucketID {
 	return bucketID{l.placementOf(name), c.bucketKey(rule)}
 }
 
-// commonSite returns the site of all parts of a check. ok is false if they have none in common, are too many, or
-// name one bucket twice.
+// commonSite returns the name and key that place all parts of a multi-limit check in one partition. ok is false if the
+// parts differ in these, are more than maxLinked, or name one bucket twice.
 func (l *countedLimits) commonSite(parts []Check) (site bucketID, ok bool) {
 	site = l.siteOf(&parts[0])
 	if len(parts) > maxLinked {
@@ -67,11 +67,12 @@ func (l *countedLimits) commonSite(parts []Check) (site bucketID, ok bool) {
 	return site, site != bucketID{}
 }
 
-// notColocated ends the error for several limits that wait, if the cluster could decide in one step.
+// notColocated ends the error message for a multi-limit check that sets MaxWait on limits which are not colocated.
 var notColocated = fmt.Sprintf("and these are not colocated: expected one key, and up to %d rates, "+
 	"where the others name one of them in colocate_with", maxLinked)
 
-// oneStepObstacle returns why no check can be decided in one step, as the end of an error message, or "".
+// oneStepObstacle returns why this cluster cannot decide colocated limits in one request to their owner, or "" if it
+// can. The text is the end of an error message.
 func (n *Node) oneStepObstacle() string {
 	switch {
 	case n.config.Holders == nil:
@@ -98,8 +99,8 @@ func multiChecksIn(checks []Check) iter.Seq2[int, int] {
 	}
 }
 
-// decideWithMultiLimit decides a call that has at least one multi-limit check: in one step where that is possible, and
-// otherwise in stages.
+// decideWithMultiLimit decides a call that has at least one multi-limit check. Colocated limits need one request to
+// their common owner. Other limits may need several rounds of requests.
 func (n *Node) decideWithMultiLimit(ctx context.Context, of call, checks []Check, answers []Answer) {
 	if !of.limits.anyColocated || n.oneStepObstacle() != "" {
 		n.decideMultiCall(ctx, of, false, checks, answers)
@@ -145,9 +146,9 @@ func (n *Node) decideMixedCall(ctx context.Context, of call, checks []Check, ans
 	background.Wait()
 }
 
-// divideMixedCall returns the positions of the checks that are decided in one step, and those of the others. Checks of one
-// bucket must stay in their order. So if a site is used by a check that needs stages, all its checks go through the stages.
-// The exception is a check that waits for several limits, which is possible only in one step.
+// divideMixedCall returns the indexes of the checks that one owner decides in a single request (inOneStep), and of those that need
+// several rounds (inStages). Checks of one bucket must stay in order, so a check that may share a bucket with one of the second sort
+// joins inStages. The exception is a multi-limit check with MaxWait, which works only in a single request.
 func (l *countedLimits) divideMixedCall(checks []Check) (inOneStep, inStages []int) {
 	staged := map[bucketID]bool{}
 	for begin, end := range multiChecksIn(checks) {
@@ -171,7 +172,7 @@ func (l *countedLimits) divideMixedCall(checks []Check) (inOneStep, inStages []i
 	return inOneStep, inStages
 }
 
-// decideInOneStep decides all checks of the call in one batch. The parts of each must have a common site.
+// decideInOneStep decides all checks of the call in one batch. The limits of each multi-limit check must be colocated.
 func (c *multiCall) decideInOneStep(ctx context.Context) {
 	b := c.node.newBatch(c.limits, 0, c.checks, c.answers)
 	defer c.node.recycle(b)
@@ -186,14 +187,14 @@ func (c *multiCall) decideInOneStep(ctx context.Context) {
 	c.rollBackOrConfirm(ctx)
 }
 
-// routeLinked adds the takes of a multi-limit check to a batch, linked and with one route. It does not use the denial cache,
-// since the other limits need the owner's numbers anyway.
+// routeLinked adds the takes of a colocated multi-limit check to a batch, linked so that their owner applies all or none. It skips
+// the denial cache: even if one limit is known to deny, the answers of the others need their remaining tokens.
 func (c *multiCall) routeLinked(b *batch, j *multiCheck) {
 	c.takes = slices.Grow(c.takes[:0], len(j.parts))[:len(j.parts)]
 	defer clear(c.takes)
 	var space [maxLinked]int
 	withBucket := space[:0] // indexes into j.parts and c.takes
-	isDenied := false       // by a limit that needs no bucket, as for a banned key
+	isDenied := false       // a limit has denied the check without asking the owner, as for a banned key
 	for k, i := range j.parts {
 		c.checks[i].inOneStep = true
 		if c.node.resolve(b, i, &c.takes[k]) != nil {
@@ -231,8 +232,8 @@ func deniesWithoutBucket(c *Check, a *Answer) bool {
 	return c.Op() == bucket.OpTake && !a.Allowed && !a.Shadow
 }
 
-// releaseIfStranded releases the slot that take i of a group may hold although its check was denied. That is possible if
-// its owner had allowed the check and failed, and the retry at the new owner was denied.
+// releaseIfStranded queues the release of a concurrency slot that take i may hold although its check was denied. That
+// happens if the owner granted the slot and failed before responding, and the new owner denied the retry.
 func (n *Node) releaseIfStranded(b *batch, g *group, i int) {
 	t, o := g.takes[i], &g.outs[i]
 	wasResent := b.checks[g.positions[i]].inOneStep && g.resentAfterLoss[i]

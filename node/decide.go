@@ -54,7 +54,7 @@ type call struct {
 	callTimeout time.Duration
 }
 
-// decideCall decides all checks of one call, then counts and reports their answers. The timeouts are those of a call.
+// decideCall decides all checks of one call, then counts and reports their answers. The type call explains the two timeouts.
 func (n *Node) decideCall(ctx context.Context, timeout, callTimeout time.Duration, checks []Check, answers []Answer) {
 	set := n.limits.Load()
 	if hasMultiLimitCheck(checks) {
@@ -154,7 +154,8 @@ func (n *Node) resolve(b *batch, i int, t *bucket.Take) *limits.Rule {
 	t.Pause = min(c.Pause, limit.maxPause)
 	n.fillTake(t, c, rule, choice, isHidden)
 	if c.Cost == bucket.Unlock {
-		t.Cost = unlockCost(rule.Limit, n.pauseObstacle() == nil) // not a.CanPause: a pause outlasts the removal of max_pause
+		// Do not test a.CanPause here: a key can still be paused after max_pause was removed from its limit.
+		t.Cost = unlockCost(rule.Limit, n.pauseObstacle() == nil)
 	}
 	hasEarlierTerms := isHidden && limit.hasHiddenRule
 	if !c.Inline && !hasEarlierTerms && t.Op() != bucket.OpPeek {
@@ -326,7 +327,8 @@ func answerWithoutBucket(a *Answer, c *Check, rule *limits.Rule) bool {
 func (n *Node) fillTake(t *bucket.Take, c *Check, rule *limits.Rule, choice limits.Choice, isHidden bool) {
 	t.Cost = c.Cost
 	t.DryCost = c.DryCost
-	t.Charge = c.Charge && (c.Cost >= 0 || rule.Limit.Options().MaxWait > 0) // without reservations, a negative charge is a plain refund
+	// A negative charge differs from a plain refund only if the limit allows reservations.
+	t.Charge = c.Charge && (c.Cost >= 0 || rule.Limit.Options().MaxWait > 0)
 	t.Replace = c.Bucket != ""
 	t.Period = c.Period
 	t.AnchorDay = uint8(c.AnchorDay)
@@ -498,7 +500,8 @@ func (n *Node) finishGroup(ctx context.Context, b *batch, g *group) {
 // attempt.
 func (g *group) writeAnswer(i int, op bucket.Op, a *Answer, nodeID string) {
 	t, o := &g.takes[i], &g.outs[i]
-	if op == bucket.OpRefund { // a store denies a negative charge that leaves a debt
+	// A refund always succeeds, but a store reports a denial if the bucket is still overdrawn after it.
+	if op == bucket.OpRefund {
 		o.Allowed, o.RetryAfter = true, 0
 	}
 	a.Decision = o.Decision
@@ -590,7 +593,8 @@ func (b *batch) adjustVerdicts() {
 			a.LockedFor, a.Paused = 0, false
 		case r.Shadow:
 			a.Wait = 0
-			if a.Paused { // a client would enforce the pause during an outage
+			// Hide the pause in shadow mode. A client would remember it, and enforce it during an outage.
+			if a.Paused {
 				a.LockedFor, a.Paused = 0, false
 			}
 		}

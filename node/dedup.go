@@ -89,7 +89,7 @@ func peekOf(t bucket.Take) bucket.Take {
 	return t
 }
 
-// dryRunOf is peekOf with the verdict that the take would get, if it is one that can be denied.
+// dryRunOf returns a peek at the bucket of t. If t can be denied, the peek also asks whether t would be allowed.
 func dryRunOf(t bucket.Take) bucket.Take {
 	dryRun := peekOf(t)
 	if t.Op().Consumes() && !t.Charge {

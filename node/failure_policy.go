@@ -27,7 +27,8 @@ type undecidedTake struct {
 // No policy knows the state of the owner's bucket, so the answers have no remaining tokens or reset time. The deadline
 // applies to the policy "redis".
 func (n *Node) applyPolicies(ctx context.Context, b *batch, g *group, positions []int, deadline time.Time) {
-	revocable := n.revocableTakes(b, g) // before markDegraded remembers what the replica has denied
+	// This reads the owner's recent denials, so it must run before markDegraded adds those of the replica.
+	revocable := n.revocableTakes(b, g)
 	var forRedis, waiting []undecidedTake
 	for k, i := range positions {
 		if err := callerError(ctx, b, &g.outs[i]); err != nil {
@@ -157,9 +158,9 @@ func (n *Node) decideLocally(u *undecidedTake, d fallback.Decision) {
 	n.writeVerdict(u, d, v, wait)
 }
 
-// decideJointWait answers the parts of a check that waits for several limits. They reserve one start in this node's shares,
-// since separate reservations would bunch up the starts under all limits but the slowest. Redis cannot do that, so it is not
-// asked. If a share's queue is full, the check is denied, as the owner would deny it.
+// decideJointWait answers a multi-limit check with MaxWait from this node's share of each limit. It reserves the same start time in
+// all shares: with separate reservations, callers would start in bursts under all limits but the slowest. Redis cannot reserve
+// jointly, so it is not asked. If a share's queue is full, the check is denied, as the owner would deny it.
 func (n *Node) decideJointWait(parts []undecidedTake) {
 	decisions := make([]fallback.Decision, len(parts))
 	var takes []*bucket.Take
@@ -228,7 +229,7 @@ func (n *Node) decideInRedis(ctx context.Context, all []undecidedTake, deadline 
 // later.
 func (n *Node) writeVerdict(u *undecidedTake, d fallback.Decision, v fallback.Verdict, wait time.Duration) {
 	a := u.answer
-	v.Allowed = v.Allowed || u.Op == bucket.OpRefund // as in writeAnswer
+	v.Allowed = v.Allowed || u.Op == bucket.OpRefund // a refund succeeds even if the bucket stays overdrawn
 	a.Allowed = v.Allowed
 	a.undoPurpose = d.Undo(v)
 	if v.Allowed {

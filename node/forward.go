@@ -64,9 +64,9 @@ func (n *Node) ownerTimeout(b *batch, g *group) time.Duration {
 	return b.timeout
 }
 
-// markExpectedDenials sets DropIfLate on the takes that this node will deny if their owner is late. They must not use up
-// the tokens that refill in the meantime. The count of what has failed open is brought up to date first, so that the
-// verdict agrees with DropIfLate.
+// markExpectedDenials sets DropIfLate on the takes that this node will deny if their owner is late, so that the owner
+// does not spend tokens on checks that were already denied. The prediction depends on how many tokens failure policies
+// have allowed for the key. OwnerWorked updates that count first, so that the later verdict matches the prediction.
 func (n *Node) markExpectedDenials(g *group) {
 	ownerWorkedUntil := n.workedUntil(g.to, g.begin)
 	for i := range g.takes {

@@ -76,7 +76,8 @@ func (n *Node) isSlow(incarnation uint64) bool {
 	return p != nil && p.slow.Load()
 }
 
-// workedUntil returns up to which time the owner with this incarnation can be taken to have worked, or zero for an unknown one.
+// workedUntil returns when requests to the owner with this incarnation began to fail, or now if it is healthy. It
+// returns the zero time for an unknown owner.
 func (n *Node) workedUntil(incarnation uint64, now time.Time) time.Time {
 	if p := n.peers.Load().byIncarnation[incarnation]; p != nil {
 		return p.breaker.WorkedUntil(now)

@@ -20,12 +20,13 @@ import (
 // settleInterval is how often this node tries to deliver the operations that it has answered without their owners.
 const settleInterval = 250 * time.Millisecond
 
-// nettingWindow is for how long a refund beyond the known usage of a billed quota offsets charges that become owed later.
-// Each node sums what it owes, so a late sum can stand for a take from the start of a failover.
+// nettingWindow applies if a refund for a billed quota exceeds the usage that the owner knows of. The excess then
+// offsets late charges that are timestamped up to this long after it. Each node sums its undelivered charges under the
+// time of the last one, so such a sum can include the refunded take from the start of a failover.
 const nettingWindow = 5 * time.Second
 
-// ageSlack returns by how much an owed operation may be older than its Age says. That includes its time in transit, which
-// the sender's timeout bounds. All nodes have the same timeout.
+// ageSlack returns by how much an operation that is delivered late may be older than its Take.Age says. That includes
+// its time in transit, which the sender's timeout bounds. All nodes have the same timeout.
 func (n *Node) ageSlack(l bucket.Limit) time.Duration {
 	if keepsUsage(l) {
 		return n.config.Budget + nettingWindow
@@ -192,7 +193,8 @@ func (n *Node) sendDebtGroup(ctx context.Context, g *group, due []debts.Debt, ch
 			t := &g.takes[j]
 			t.Age = time.Since(due[g.positions[j]].OwedAt)
 			if t.Op() == bucket.OpRefund && !t.Limit.IsQuota() {
-				t.Age = max(t.Age, 1) // or it would pass for a negative charge, if the clock is coarse
+				// A coarse clock can give an age of 0, and the owner would mistake this late refund for a caller's negative charge.
+				t.Age = max(t.Age, 1)
 			}
 		}
 		n.send(ctx, n.config.Budget, &group{to: g.to, takes: g.takes[from:to], outs: g.outs[from:to]})

@@ -172,7 +172,9 @@ func (n *Node) Later(ctx context.Context, takes []bucket.Take, outs []bucket.Out
 		again.reset(n.config.Boot)
 		for i := range takes {
 			if t := takes[i]; outs[i].Err == bucket.ErrFrozen {
-				t.Linked = t.Linked && i+1 < len(outs) && outs[i+1].Err == bucket.ErrFrozen // or it would be linked to another check
+				// Linked ties a take to the next one. Clear it if that one is not retried, or it would tie this take to
+				// another check.
+				t.Linked = t.Linked && i+1 < len(outs) && outs[i+1].Err == bucket.ErrFrozen
 				again.add(ownership.Route{}, i, &t)
 			}
 		}

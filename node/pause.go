@@ -43,8 +43,8 @@ func (n *Node) validatePause(c *Check, a *Answer) error {
 	return nil
 }
 
-// observeForwardedPause reports a pause that another node's take has begun to this node's Observer, in place of the
-// sender's. The sender may no longer wait for the response, and its repeat would find the key already paused.
+// observeForwardedPause tells this node's Observer if a take from another node has paused a key. The sender cannot
+// report that reliably: it may have stopped waiting for the response, and its retry would find the key already paused.
 func (n *Node) observeForwardedPause(t *bucket.Take, o *bucket.Outcome) {
 	if o.LockBegan && o.Paused {
 		n.observeOutcome(n.Limits().Resolve(t.Name, t.Key), t.Tier.Plan, t, o)

@@ -17,13 +17,13 @@ type preparedLimit struct {
 	maxPause      time.Duration
 	base          bucket.Limit // the parameters of keys without an override or a plan
 	baseTraits    traits
-	hasHiddenRule bool // see limits.Set.Hidden
+	hasHiddenRule bool // it now allows or denies everything, but may have older buckets: see limits.Set.Hidden
 }
 
-// unprepared stands for each name that a set of limits lacks.
+// unprepared is the placeholder that a lookup returns for an unknown limit name, so that callers need no nil check.
 var unprepared = &preparedLimit{baseTraits: traitsOf(bucket.Limit{})}
 
-// traits are what an answer says about the parameters of its limit.
+// traits are the fields of an Answer that depend only on the parameters of its limit.
 type traits struct {
 	fillTime   time.Duration
 	kind       Kind
@@ -36,7 +36,7 @@ func traitsOf(l bucket.Limit) traits {
 
 // traitsFor returns the traits of the parameters that apply to one key.
 func (p *preparedLimit) traitsFor(l *bucket.Limit) traits {
-	if *l != p.base || p.baseTraits.kind == Quota { // the periods of a quota differ in length
+	if *l != p.base || p.baseTraits.kind == Quota { // a quota's fill time cannot be cached, since its periods differ in length
 		return traitsOf(*l)
 	}
 	return p.baseTraits
@@ -45,7 +45,7 @@ func (p *preparedLimit) traitsFor(l *bucket.Limit) traits {
 // preparedLimits finds a limit by its name. A check does so several times, and a map would hash the name each time.
 type preparedLimits struct {
 	byName       map[string]*preparedLimit
-	bySlot       [256]*preparedLimit // one of the limits with each slotOf
+	bySlot       [256]*preparedLimit // a cache of byName, indexed by slotOf(name); the last limit wins a collision
 	anyColocated bool
 }
 

@@ -163,8 +163,8 @@ func newReplicaQuery(g *group) *replicaQuery {
 		}
 		q.dryRun = advisoryOf(*t, cost)
 		if g.batch.checks[at].inOneStep {
-			// No failure policy can place a start among the owner's reservations for several limits. So the replica denies
-			// while there are any, and the caller tries again.
+			// A failure policy cannot fit a multi-limit check into the owner's queue of reservations. So ask without a
+			// wait: the replica then denies while that queue is not empty, and the caller tries again.
 			q.dryRun.MaxWait = 0
 		}
 		q.sent = t.Op().Consumes() && (t.Repeat || errors.Is(err, ErrLate))

@@ -47,10 +47,10 @@ func (m memoryStore) Take(_ context.Context, takes []bucket.Take, outs []bucket.
 	}
 }
 
-// A Witness records under which limits checks are decided, so that usage reports know what edits have done.
+// A Witness records which definition of a limit each check has used, so that usage reports can detect edits that lost usage.
 type Witness interface {
-	// Checked is called before a check changes a bucket of the named limit. It is called with counted set to false if a check is
-	// allowed that no bucket will have. It must not block.
+	// Checked is called before a check changes a bucket of the named limit. It is also called, with counted set to
+	// false, if a check is allowed without being counted in any bucket. It must not block.
 	Checked(set *limits.Set, name string, counted bool)
 }
 
@@ -60,7 +60,8 @@ func (n *Node) witness(set *countedLimits, name string, counted bool) {
 	}
 }
 
-// witnessLate records a late operation that misses its period: without keep_usage, it counts in the current one instead.
+// witnessLate tells the Witness if an operation arrives after its quota period has ended, and the quota has no
+// keep_usage. The operation then counts in the current period, and is missing from its own.
 func (n *Node) witnessLate(set *countedLimits, t *bucket.Take) {
 	if !t.Limit.IsQuota() || keepsUsage(t.Limit) {
 		return
