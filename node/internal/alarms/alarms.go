@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// An Alarm belongs to one wait. Its zero value is not set. It must not be moved while it is set.
+// An Alarm is one timeout on a Clock. The zero value is not scheduled. It must not be copied or moved while it is scheduled.
 type Alarm[T any] struct {
 	value    T
 	due      time.Time
