@@ -27,8 +27,8 @@ import (
 	"github.com/tokenring/tokenring/node/limits"
 )
 
-// A Book has the eras of all quotas of a cluster. It is safe for concurrent use, and calls nothing that locks while it
-// holds its own lock.
+// A Book is the billing history of a cluster: under which definitions each quota was checked, and when. It is safe for
+// concurrent use, and calls nothing that locks while it holds its own lock.
 type Book struct {
 	limits func() *limits.Set
 	now    func() time.Time
@@ -47,12 +47,12 @@ type Book struct {
 	restored     map[string]bool // the quotas that have buckets on disk
 	mayBeBilled  map[string]bool // the limits whose histories are saved and sent even if they have no quota
 	joined       bool            // this node has received the cluster's edits of limits
-	assumesUsage bool            // see AssumeUsage
-	isAlone      bool            // see Hooks.Alone; as of the last check
+	assumesUsage bool            // Resume treats each billed quota as used: see AssumeUsage
+	isAlone      bool            // at the last check, this node had reached no node that it should join
 	isUrgent     bool            // a change should not wait for the next periodic write
 }
 
-// inForce has a watch for each limit of a set. It is immutable.
+// inForce is an immutable snapshot of the current limits, with a tracker of the checks (a watch) for each.
 type inForce struct {
 	set     *limits.Set
 	watches map[string]*watch
@@ -64,13 +64,13 @@ type watch struct {
 	terms   limits.Terms
 	billing limits.Billing
 	since   int64
-	// Whether a check that a bucket counts, or one that none counts, has been recorded since the last poll. Further
-	// checks of the same sort then skip the lock.
+	// counted is set if a check that a bucket counts was recorded since the last Poll, and uncounted if one was allowed
+	// without being counted. Further checks of the same sort then skip the lock.
 	counted, uncounted atomic.Bool
 
 	wasChecked  bool
-	wasLookedUp bool  // see findUsage
-	reopensAt   int64 // from this date, a check undoes the acceptance of this definition's gap; 0 for none
+	wasLookedUp bool  // findUsage has searched the buckets for usage under this definition
+	reopensAt   int64 // if the loss of this definition's usage was accepted: from when a check revokes that; else 0
 }
 
 // reopenAfter is how long a node may keep checking under a definition whose usage an operator has discarded, before
@@ -89,8 +89,8 @@ func New(current func() *limits.Set, now func() time.Time) *Book {
 	return b
 }
 
-// Checked records that a limit of a set is about to decide a check. counted is false if the check is allowed although
-// no bucket will have it.
+// Checked records that the named limit is about to decide a check. counted is false if the check is allowed without
+// being counted in any bucket.
 func (b *Book) Checked(set *limits.Set, name string, counted bool) {
 	if current := b.current.Load(); current.set == set {
 		if w := current.watches[name]; w == nil || w.flag(counted).Load() {
@@ -121,7 +121,7 @@ func (w *watch) flag(counted bool) *atomic.Bool {
 	return &w.uncounted
 }
 
-// follow brings the watches up to date with the limits, and returns the date. The caller holds the lock.
+// follow updates b.current if the limits have changed, and returns the time in Unix nanoseconds. The caller holds the lock.
 func (b *Book) follow() (now int64) {
 	now = b.now().UnixNano()
 	if b.limits == nil {
@@ -151,7 +151,7 @@ func (b *Book) follow() (now int64) {
 	return now
 }
 
-// newWatch returns the watch of a definition that replaces that of previous, which may be nil.
+// newWatch starts to track the checks under the definition e. previous tracks the definition that e replaces, and may be nil.
 func (b *Book) newWatch(e *limits.Entry, previous *watch, now int64) *watch {
 	w := &watch{name: e.Limit, terms: e.Terms, billing: e.Billing(), since: now}
 	if previous != nil && previous.billing == w.billing {
@@ -187,7 +187,9 @@ func (b *Book) record(w *watch, counted bool, now int64) {
 	isFirst := !w.wasChecked
 	w.wasChecked = true
 	b.add(w.name, e, now)
-	if b.isAlone { // the cluster may bill any limit, and must learn of these checks even if this node restarts first
+	// An isolated node cannot know which limits the cluster bills. So it saves the history of each, and can report these
+	// checks even after a restart.
+	if b.isAlone {
 		b.mayBeBilled[w.name] = true
 		b.markChanged(w.name)
 	}
@@ -212,8 +214,8 @@ func (b *Book) eraOf(w *watch, now int64) *era {
 	return e
 }
 
-// advance records the checks that have skipped the lock, and extends the era of a watch to now. It reports whether buckets
-// may have the terms of the watch. The caller holds the lock.
+// advance records the checks that have only seen w's flags set, and notes in the history that w's definition is still in
+// force. It reports whether any bucket may use that definition. The caller holds the lock.
 func (b *Book) advance(w *watch, now int64) (hasBuckets bool) {
 	for _, counted := range []bool{true, false} {
 		if w.flag(counted).Swap(false) {
@@ -232,9 +234,9 @@ func (b *Book) advance(w *watch, now int64) (hasBuckets bool) {
 	return hasBuckets
 }
 
-// Poll brings the book up to date. Call it at least once per second. joined says that this node has the edits of its
-// cluster. For each quota in use, onQuota gets the date of its first check, and the date up to which keep_usage has
-// discarded its periods. It must not call the book.
+// Poll brings the history up to date. Call it at least once per second. joined says that this node has received the
+// cluster's edits of limits. For each quota in use, onQuota gets the time of its first check, and the time up to which
+// its periods were deleted because keep_usage had passed. onQuota must not call the book.
 func (b *Book) Poll(joined bool, onQuota func(name string, first, discarded int64)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -17,18 +17,19 @@ type History struct {
 	Created int64 `json:"created,omitempty"`
 }
 
-// An era says when a limit was used with one value of limits.Billing. All kinds other than quotas share one era.
+// An era is the time span in which a limit was checked under one set of billing settings (limits.Billing). All
+// definitions that are not quotas share one era. Times are in Unix nanoseconds.
 type era struct {
 	billing limits.Billing
 	Terms   limits.Terms `json:"terms,omitzero"`    // the latest definition of a quota
 	Defined int64        `json:"defined,omitempty"` // when Terms came into force
 
-	First       int64 `json:"first"`                 // date of its first check
-	Adopted     int64 `json:"adopted,omitempty"`     // when it last came into force on a node that then had a check
-	Last        int64 `json:"last"`                  // when it was last in force after a check
+	First       int64 `json:"first"`                 // time of the first check under these settings
+	Adopted     int64 `json:"adopted,omitempty"`     // when a node last switched to these settings and then used them
+	Last        int64 `json:"last"`                  // the last time at which these settings were in force after a check
 	Unprotected int64 `json:"unprotected,omitempty"` // like Last, but only for nodes without --protect-usage
-	Uncounted   int64 `json:"uncounted,omitempty"`   // date of the last check that was allowed, but counted in no bucket
-	Until       int64 `json:"until,omitempty"`       // when no report shows its usage any more
+	Uncounted   int64 `json:"uncounted,omitempty"`   // time of the last check that was allowed, but counted in no bucket
+	Until       int64 `json:"until,omitempty"`       // when the usage of this era drops out of all reports
 
 	// Round counts how often the limit has returned to this definition after an operator had accepted the loss of its
 	// usage. The higher round wins a merge, so a node that has missed an acceptance cannot undo it.
@@ -38,12 +39,12 @@ type era struct {
 
 type acceptance struct {
 	At     int64  `json:"at"`
-	Covers int64  `json:"covers"` // the gap is open again once era.Last is later
+	Covers int64  `json:"covers"` // the loss is accepted up to this time; a later era.Last reopens the gap
 	By     string `json:"by,omitempty"`
 	Reason string `json:"reason"`
 }
 
-// A reset is the last reset of any key in one period.
+// A reset records the last time in one quota period at which the usage of any key was reset.
 type reset struct {
 	Period int64  `json:"period"` // start of the period
 	At     int64  `json:"at"`
@@ -53,10 +54,10 @@ type reset struct {
 // editSpread is how long an edit may take to reach all nodes of a connected cluster.
 const editSpread = int64(2 * time.Second)
 
-// longestMonth bounds a monthly period, which a new billing day can lengthen.
+// longestMonth is the maximum length of a monthly period. Changing the billing day can stretch one to two months.
 const longestMonth = 63 * 24 * time.Hour
 
-// readableUntil returns the date until which usage reports include a check that is made now.
+// readableUntil returns the time until which usage reports include a check that is made now.
 func readableUntil(t *limits.Terms, b limits.Billing, now int64) int64 {
 	if !b.Quota.IsQuota() {
 		return 0
@@ -92,7 +93,7 @@ func (e *era) merge(in *era) {
 	}
 }
 
-// find returns the era with some settings, or nil. h may be nil.
+// find returns the era with the billing settings b, or nil. h may be nil.
 func (h *History) find(b limits.Billing) *era {
 	if h == nil {
 		return nil
@@ -110,7 +111,7 @@ func (h *History) has(condition func(*era) bool) bool {
 	return h != nil && slices.ContainsFunc(h.Eras, condition)
 }
 
-// isLatest reports whether no other era has had a check since e came into force.
+// isLatest reports whether e is the definition that was most recently put to use.
 func (h *History) isLatest(e *era) bool {
 	return !h.has(func(other *era) bool { return other.Adopted > e.Adopted })
 }
@@ -135,8 +136,8 @@ func (h *History) isObsolete(now int64) bool {
 	return !h.has(matters)
 }
 
-// protected returns the era whose definition --protect-usage keeps in force, or nil. If billed eras conflict, the
-// oldest wins, since the others come from nodes that did not know of it. h may be nil.
+// protected returns the era whose definition --protect-usage keeps in force, or nil. If several definitions with billed
+// usage conflict, the oldest wins, since the others come from nodes that did not know of it. h may be nil.
 func (h *History) protected(now int64) (oldest *era) {
 	if h == nil {
 		return nil
@@ -148,7 +149,7 @@ func (h *History) protected(now int64) (oldest *era) {
 		}
 	}
 	for _, e := range h.Eras {
-		if isCandidate(e) && oldest.billing.Conflict(e.billing) == "" { // it has a longer keep_usage
+		if isCandidate(e) && oldest.billing.Conflict(e.billing) == "" { // prefer a compatible definition with a longer keep_usage
 			oldest = e
 		}
 	}
@@ -163,7 +164,7 @@ func (h *History) isReplaced(e *era) bool {
 	})
 }
 
-// risk returns the field of the current definition, that of w, whose change loses the era's billed usage, or "".
+// risk returns the name of the field whose change, from e to the current definition w, loses e's billed usage, or "" if none does.
 func (e *era) risk(w *watch, now int64) string {
 	if !e.isBilled(now) {
 		return ""
@@ -175,14 +176,15 @@ func (e *era) risk(w *watch, now int64) string {
 	return field
 }
 
-// movesUsage reports whether a conflict in a field changes which bucket or period has the usage, and not only how long
-// it is kept.
+// movesUsage reports whether editing this field of a limit changes which bucket or period has the usage, and not only
+// how long it is kept.
 func movesUsage(field string) bool {
 	return field == "quota" || field == "secret" || field == "colocate_with"
 }
 
-// damage returns the dates between which reports under the quota in force may lack checks because of an era. to is 0 if
-// they lack none. Periods that a shorter keep_usage has discarded are left to the register of gaps: see Book.Poll.
+// damage returns the time range in which reports under the current definition w may lack checks, because the limit was
+// checked under the other definition e. to is 0 if they lack none. Package gaps covers the periods that a shorter
+// keep_usage has deleted: see Book.Poll.
 func (h *History) damage(e *era, w *watch) (from, to int64) {
 	cameBetween := h.has(func(own *era) bool { return own != e && own.continuesIn(w) && e.ranAfter(own.First) })
 	isBilled := w.billing.Keep() > 0
@@ -191,7 +193,7 @@ func (h *History) damage(e *era, w *watch) (from, to int64) {
 	switch {
 	case !e.billing.Quota.IsQuota():
 		ranAfter := func(date int64) bool { return date != 0 && e.ranAfter(date) }
-		if ranAfter(h.Created) || ranAfter(h.firstQuotaCheck()) { // a limit that only later became a quota lacks nothing
+		if ranAfter(h.Created) || ranAfter(h.firstQuotaCheck()) { // checks from before the limit first became a quota are no loss
 			return 0, e.Last
 		}
 		return 0, 0
@@ -209,7 +211,7 @@ func (h *History) damage(e *era, w *watch) (from, to int64) {
 	return e.First, e.Uncounted
 }
 
-// hasShiftedPeriodOf reports whether the change to the time zone of the era, or back from it, has ended a period.
+// hasShiftedPeriodOf reports whether switching from the time zone of w to that of e, or back, has ended a quota period early.
 func (e *era) hasShiftedPeriodOf(w *watch) bool {
 	return e.Terms.EndsPeriodOf(&w.terms, time.Unix(0, e.Adopted)) || w.terms.EndsPeriodOf(&e.Terms, time.Unix(0, e.Last))
 }
@@ -220,5 +222,6 @@ func (e *era) continuesIn(w *watch) bool {
 	return e.billing.Keep() > 0 && (e.billing.Conflict(w.billing) == "" || w.billing.Conflict(e.billing) == "")
 }
 
-// ranAfter reports whether the era was in force after a date, for another reason than an edit that was still spreading.
+// ranAfter reports whether e's definition was in force after the given time. It ignores the short delay (editSpread)
+// that an edit made at that time needs to reach all nodes.
 func (e *era) ranAfter(date int64) bool { return e.Adopted >= date || e.Last > date+editSpread }

@@ -11,13 +11,13 @@ import (
 	"github.com/tokenring/tokenring/node/usage"
 )
 
-// id names the gap of an era for operators. It is the same on all nodes.
+// id returns the id by which operators accept the loss of usage that e's definition has caused. It is the same on all nodes.
 func (e *era) id(name string) string {
 	subject := fmt.Sprintln(name, e.billing.Quota.Kind(), e.billing.Keep(), e.billing.Secret, e.billing.ColocateWith, e.Round)
 	return fmt.Sprintf("%010x", xxhash.Sum64String(subject)>>24)
 }
 
-// interval returns the gap of an era as reports list it.
+// interval returns the entry by which usage reports show that checks may be missing because of e's definition.
 func (e *era) interval(name string, from, to int64) usage.Interval {
 	in := usage.Interval{Reason: usage.NotKept, From: from, To: to, ID: e.id(name)}
 	if a := e.Accepted; e.isCovered() {
@@ -26,7 +26,7 @@ func (e *era) interval(name string, from, to int64) usage.Interval {
 	return in
 }
 
-// watchOf returns the watch of a limit, or an empty one if it is deleted.
+// watchOf returns the tracker of a limit's current definition, or an empty one if the limit is deleted.
 func (b *Book) watchOf(name string) *watch {
 	return cmp.Or(b.current.Load().watches[name], &watch{name: name})
 }
@@ -48,12 +48,12 @@ func (b *Book) Gaps(name string) (all []usage.Interval) {
 		}
 		from, to := h.damage(e, w)
 		switch field := e.risk(w, now); {
-		case movesUsage(field): // the report may not even have the period that its reader expects
+		case movesUsage(field): // the edit has changed the periods or buckets, so usage of any time may be missing
 			from, to = 0, now
 		case field != "" && hasUncounted: // without keep_usage, checks that fail open are never counted
 			from, to = min(from, own.First), now
 		}
-		if now-to < editSpread { // another node may still use that definition, and reports so only once per second
+		if now-to < editSpread { // extend the gap: another node may still use e's definition, and reports that only once per second
 			to = now
 		}
 		if to != 0 {
@@ -67,8 +67,8 @@ func (b *Book) Gaps(name string) (all []usage.Interval) {
 	return all
 }
 
-// Erased returns, by limit, the date up to which checks under other terms have erased usage, unless that is accepted. Unlike
-// Gaps, it does not depend on the limits of this node.
+// Erased returns, by limit, up to which time checks under a conflicting definition have erased billed usage. Losses that
+// an operator has accepted are left out. Unlike Gaps, it does not depend on the limits of this node.
 func (b *Book) Erased() map[string]int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -158,8 +158,8 @@ func (b *Book) Accept(id, by, reason string) (usage.Interval, bool) {
 	return usage.Interval{}, false
 }
 
-// acceptSlack is how far an acceptance reaches into the future. A command saves it before it sends its edit, so the old
-// definition stays in force a little longer.
+// acceptSlack is how far into the future an operator's acceptance of lost usage reaches. A command saves the acceptance
+// before it edits the limit, so the old definition stays in force a little longer.
 const acceptSlack = int64(5 * time.Second)
 
 // isCovered reports whether an operator's acceptance covers the whole era. It does not if a node has switched to the
@@ -188,7 +188,8 @@ func (b *Book) FoundStrays(name string) {
 	b.add(name, &era{billing: other.Billing(), Terms: other, First: now, Last: now}, now)
 }
 
-// RecordReset lists an accepted gap in the reports of a limit's current period. Call it before billed usage is reset.
+// RecordReset makes the reports of a limit's current period show that a key was reset, as a gap that is already
+// accepted. Call it before billed usage is reset.
 func (b *Book) RecordReset(name, by string) error {
 	b.mu.Lock()
 	now := b.follow()

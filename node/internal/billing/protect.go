@@ -13,11 +13,11 @@ type Hooks struct {
 	Protect bool // the node runs with --protect-usage
 	// OnBilled is called when the result of Billed has changed. With Protect, it must be set.
 	OnBilled func()
-	// Publish saves the book, and sends it to the other nodes.
+	// Publish saves the billing history, and sends it to the other nodes.
 	Publish func(context.Context) error
-	// Await waits for the latest books of the other nodes.
+	// Await waits for the latest billing histories of the other nodes.
 	Await func(context.Context)
-	// Alone reports whether the node has reached none of its seeds. It is called on the path of a check.
+	// Alone reports whether the node has reached none of the nodes that it should join. It is called while a check is decided.
 	Alone func() bool
 	// HasUsage reports whether a report of a limit has any row.
 	HasUsage func(ctx context.Context, name string) bool
@@ -40,7 +40,7 @@ func (b *Book) IsBilled(name string) bool {
 	return b.watchOf(name).billing.Keep() > 0 || b.histories[name].has(func(e *era) bool { return e.isBilled(now) })
 }
 
-// updatePin brings the result of Billed up to date for one limit. The caller holds the lock.
+// updatePin recomputes which definition of a limit --protect-usage keeps in force, as Billed returns it. The caller holds the lock.
 func (b *Book) updatePin(name string, now int64) {
 	var terms limits.Terms
 	e := b.histories[name].protected(now)
@@ -75,7 +75,8 @@ func (b *Book) signal() {
 	}
 }
 
-// Run does the work that a check or a poll must not wait for, until ctx is done.
+// Run enforces and publishes changes of the history, and looks for unrecorded usage, until ctx is done. That work is too
+// slow for a check or for Poll.
 func (b *Book) Run(ctx context.Context) {
 	for {
 		select {
@@ -95,7 +96,7 @@ func (b *Book) Run(ctx context.Context) {
 	}
 }
 
-// lookupTimeout bounds the wait of a command for other nodes.
+// lookupTimeout is how long an operator's command waits to exchange the billing history with other nodes.
 const lookupTimeout = 5 * time.Second
 
 // Publish implements [limits.BilledUsage].
@@ -119,8 +120,8 @@ func (b *Book) Refresh() {
 	b.findUsage(ctx, true)
 }
 
-// findUsage records usage that was counted by an earlier release, or before keep_usage was set or raised. Unless again is
-// set, it looks at each definition once.
+// findUsage searches the buckets for usage that the history lacks, and records it. Such usage was counted by an older
+// release, or before keep_usage was set or raised. Unless again is set, each definition is searched only once.
 func (b *Book) findUsage(ctx context.Context, again bool) {
 	for _, w := range b.unrecorded(again) {
 		if b.hooks.HasUsage != nil && b.hooks.HasUsage(ctx, w.name) {
@@ -156,7 +157,8 @@ func (b *Book) unrecorded(again bool) (all []*watch) {
 	return all
 }
 
-// AssumeUsage makes Resume count each billed quota as used, for buckets in a Redis that has no book or cannot be read.
+// AssumeUsage makes Resume treat each billed quota as used. Call it if Redis has no billing history or cannot be read,
+// since it may still have buckets.
 func (b *Book) AssumeUsage() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -185,9 +187,9 @@ func (b *Book) Resume(lastRun *limits.Set) {
 		if !mayHaveBuckets {
 			continue
 		}
-		first := now // the oldest era gets protected, and an assumed one must not win against a recorded one
+		first := now // --protect-usage keeps the oldest definition, so usage that is only assumed must not look older than real usage
 		if b.restored[name] {
-			first = 1 // the earliest date
+			first = 1 // buckets on disk prove the usage, so this definition counts as the oldest
 		}
 		b.add(name, &era{billing: billing, Terms: e.Terms, First: first, Last: now, Until: readableUntil(&e.Terms, billing, now)}, now)
 	}
@@ -205,7 +207,8 @@ func (b *Book) Discard(next *limits.Entry, by string) (found bool) {
 		return false
 	}
 	for _, e := range h.Eras {
-		// What was counted without keep_usage has become part of the billed usage, unless it has a gap of its own.
+		// Usage that was counted without keep_usage has carried over into the billed usage, so its loss is accepted too.
+		// The exception is a definition that reports already list as a separate gap.
 		_, damagedUntil := h.damage(e, w)
 		isPart := e.billing.Keep() > 0 || (e.billing.Quota.IsQuota() && damagedUntil == 0)
 		if isPart && conflicts(e) {

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// maxResets is for how many periods resets are remembered. With billing days, a report reaches back that far.
+// maxResets is for how many quota periods the resets of keys are remembered. If keys have their own billing days, one
+// report can reach back that far.
 const maxResets = 5
 
 // add merges an era into the history of a limit. The caller holds the lock.
@@ -34,8 +35,8 @@ func (b *Book) history(name string) *History {
 	return b.histories[name]
 }
 
-// precision returns by how much the dates of an era in use must advance before they are sent again. They need to be
-// exact only once reports list the era as a gap.
+// precision returns by how much the timestamps of e must advance before the history is sent to other nodes again. They
+// need to be exact only if reports show them as the bounds of a gap.
 func (h *History) precision(e *era, now int64) time.Duration {
 	isHarmed := func(other *era) bool { return other.isBilled(now) && other.billing.Conflict(e.billing) != "" }
 	if e.isAccepted() || h.has(isHarmed) {
@@ -44,7 +45,7 @@ func (h *History) precision(e *era, now int64) time.Duration {
 	return time.Minute
 }
 
-// rounded returns a value for comparisons that ignore changes of less than a step.
+// rounded returns a copy of e with its advancing timestamps divided by step, so that a comparison ignores small changes.
 func (e era) rounded(step time.Duration) era {
 	e.Last /= int64(step)
 	e.Unprotected /= int64(step)
@@ -52,7 +53,7 @@ func (e era) rounded(step time.Duration) era {
 	return e
 }
 
-// Created records when a limit became a quota, unless an earlier date is known.
+// Created records when a limit became a quota, unless an earlier time is known.
 func (b *Book) Created(name string, date int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -138,7 +139,8 @@ func (b *Book) Merge(all Histories) {
 		h.Eras = slices.DeleteFunc(slices.Clone(h.Eras), func(e *era) bool { return e == nil })
 		current := b.current.Load()
 		isDeleted := current.set != nil && current.watches[name] == nil
-		if isDeleted && b.histories[name] == nil && h.isObsolete(now) { // or nodes would keep sending it back to each other
+		// Skip the expired history of a deleted limit, or nodes would keep restoring it to each other.
+		if isDeleted && b.histories[name] == nil && h.isObsolete(now) {
 			continue
 		}
 		b.mayBeBilled[name] = true
@@ -146,7 +148,8 @@ func (b *Book) Merge(all Histories) {
 		for _, in := range h.Eras {
 			e := *in
 			e.billing = e.Terms.Billing()
-			isUnknown := e.Terms.Quota != "" && !e.billing.Quota.IsQuota() // such as a time zone that this host lacks
+			// This node cannot parse the quota, for example because this host lacks its time zone.
+			isUnknown := e.Terms.Quota != "" && !e.billing.Quota.IsQuota()
 			if !isUnknown {
 				b.add(name, &e, now)
 			}
