@@ -20,7 +20,7 @@ type Breaker struct {
 	probing atomic.Bool
 }
 
-// New returns a breaker that opens when all calls have failed for that time.
+// New returns a breaker that opens once all calls have failed for the duration after.
 func New(after time.Duration) *Breaker { return &Breaker{start: time.Now(), after: after} }
 
 // IsOpen reports whether calls should fail at once.
