@@ -16,7 +16,7 @@ const Tolerance = 10 * time.Second
 // Agree reports whether two clock readings differ by at most Tolerance.
 func Agree(a, b time.Duration) bool { return (a - b).Abs() <= Tolerance }
 
-// Trust ranks the corrected times of nodes. It is sent to other nodes, so its values are fixed.
+// Trust ranks how reliable a node's time is. It is sent to other nodes, so its values must not change.
 type Trust uint8
 
 // The ranks.
@@ -24,7 +24,7 @@ const (
 	Unproven  Trust = iota // only one system clock shows this time; also the value for releases that send no rank
 	InUse                  // usage has been counted with this clock
 	Confirmed              // most machines of a cluster have agreed on it
-	Refuted                // it is earlier than the time on the node's disk, and ranks lowest
+	Refuted                // the time is before a timestamp on the node's disk; this ranks lowest
 )
 
 func (t Trust) rank() int {
@@ -37,8 +37,8 @@ func (t Trust) rank() int {
 // IsProven reports whether a time has more in its favour than the clock of one machine.
 func (t Trust) IsProven() bool { return t == InUse || t == Confirmed }
 
-// A Reading has the clocks of one node, each as its distance from the monotonic clock of the reader. So readings that were taken at
-// different moments can be compared.
+// A Reading has the clocks of one node, each as an offset from this process's monotonic clock. So readings that were
+// taken at different moments can be compared.
 type Reading struct {
 	Machine   time.Duration
 	Corrected time.Duration // the time that the node uses for its decisions
@@ -59,7 +59,7 @@ func Choose(own Reading, peers []Reading, nodes int) (time.Duration, Trust) {
 	return best.Corrected, best.Trust
 }
 
-// majority returns the median of the machines, if most nodes agree with it.
+// majority returns the median of the nodes' system clocks, if most nodes agree with it.
 func majority(all []Reading, nodes int) (median time.Duration, ok bool) {
 	machines := make([]time.Duration, len(all))
 	for i, r := range all {
