@@ -16,16 +16,16 @@ import (
 	"github.com/tokenring/tokenring/node/internal/kinds"
 )
 
-// A Book has the debts of one node, in bounded memory. Its methods may be called concurrently.
+// A Book queues the operations that a node has yet to deliver to their owners, in bounded memory. It is safe for concurrent use.
 type Book struct {
-	paying  atomic.Int64 // debts between Withdraw and Done
+	paying  atomic.Int64 // number of debts that are being delivered, between Withdraw and Done
 	dropped atomic.Uint64
 
 	mu     sync.Mutex // guards what follows
 	owed   map[owedID]Debt
-	leases amount // the entries of owed that renew or release a lease
-	tokens amount // the other entries
-	most   amount // bound for each of the two
+	leases amount // size of the entries of owed that renew or release a lease
+	tokens amount // size of the other entries
+	most   amount // maximum for leases, and separately for tokens
 
 	unbilled      unbilled
 	cancellations []Cancellation
@@ -37,7 +37,7 @@ func NewBook(entries int, bytes int64) *Book {
 	return &Book{owed: map[owedID]Debt{}, most: amount{entries, cmp.Or(bytes, math.MaxInt64)}}
 }
 
-// SetMaxBytes changes the bound of NewBook.
+// SetMaxBytes changes the memory limit that was passed to NewBook.
 func (b *Book) SetMaxBytes(bytes int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -61,7 +61,7 @@ type owedID struct {
 	lease     bucket.LeaseID
 	period    bucket.PeriodID
 	op        bucket.OpID
-	slot      int64        // see Debt.slot
+	slot      int64        // keeps different quota periods or parts of a sliding window apart: see Debt.slot
 	limit     bucket.Limit // set if the check brings its own rate, since tokens of different rates cannot be added up
 }
 
@@ -100,7 +100,7 @@ func (b *Book) Add(d Debt) {
 			d = before
 		}
 	} else if ok && kinds.RowOf(d.Limit).Leases {
-		d.Cost = min(d.Cost, before.Cost) // a slot that is to be released is not renewed
+		d.Cost = min(d.Cost, before.Cost) // a release (cost -1) wins over a renewal (cost 0) of the same lease
 	} else if ok {
 		d.Refused = d.Refused || before.Refused
 		if before.Cost > 0 && before.drained.Before(d.drained) {
@@ -136,7 +136,8 @@ func (b *Book) reserve(d *Debt) bool {
 	return true
 }
 
-// Withdraw removes and returns all debts. Len counts them until Done, before which the caller adds those that it could not pay.
+// Withdraw removes and returns all debts for delivery. The caller passes those that it cannot deliver to Add, and then
+// calls Done. Until then, Len still counts the withdrawn debts.
 func (b *Book) Withdraw() iter.Seq[Debt] {
 	b.mu.Lock()
 	defer b.mu.Unlock()

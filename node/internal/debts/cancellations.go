@@ -7,11 +7,11 @@ import (
 	"github.com/tokenring/tokenring/node/internal/dedup"
 )
 
-// A Cancellation undoes a take that got no response and whose check was denied: it asks the receiver whether the take
-// has counted, so that it can be refunded. It is not known usage, so it has its own bound, and Len, Dropped and
-// Unbilled leave it out.
+// A Cancellation undoes a take that got no response and whose check was denied. It asks the receiver whether the take
+// has counted, so that it can be refunded. Cancellations are not usage, so they have their own queue and size limit, and
+// Len, Dropped and Unbilled leave them out.
 type Cancellation struct {
-	Of Debt // the take, dated when it was first sent
+	Of Debt // the take to cancel; OwedAt is when it was first sent
 }
 
 // MaxCancellations is how many cancellations a book keeps. It drops further ones.
@@ -40,8 +40,8 @@ func (b *Book) WithdrawCancellations() []Cancellation {
 	return all
 }
 
-// Refund queues the refund of a cancelled take that has counted in a period. It is dated like the take, so that it has
-// no effect after a reset, and reaches the report of a billed period that has ended.
+// Refund queues the refund of a cancelled take that the owner has counted in this period. The refund gets the take's timestamp. So
+// it has no effect if the key was reset since, and still corrects the report of a billed period that has ended.
 func (b *Book) Refund(c Cancellation, period bucket.PeriodID) {
 	t := c.Of.Take
 	t.Cost = -t.Cost

@@ -7,23 +7,24 @@ import (
 	"github.com/tokenring/tokenring/node/internal/kinds"
 )
 
-// Usage that is owed during an outage would count as if all of it had happened at the recovery. A plain rate forgets that
-// within two bursts. But it would stall a queue of reservations, fill a window, and lock out clients that have kept to their
-// limit. So the debt of a window, or of a rate with max_wait or lockout, ages while it is owed. So does that of any rate
-// which a full store has refused, or the debts of a flood would fill it again and again.
+// Usage that is queued during an outage reaches the owner all at once. A plain rate limit recovers from that within the refill of
+// two bursts. But it would stall a queue of reservations, fill a sliding window, or lock out clients that kept to their limit. So
+// queued usage shrinks over time for a window, and for a rate with max_wait or lockout. It also shrinks for any rate whose store was
+// full, or the queued usage of a flood of keys would fill that store again and again.
 
 // A Debt is the sum of operations on one bucket that this node has yet to deliver to the owner.
 type Debt struct {
 	bucket.Take
 	operations uint64
-	OwedAt     time.Time // when the last of them was owed
-	first      time.Time // when the first of them was owed
+	OwedAt     time.Time // when the last operation was queued
+	first      time.Time // when the first operation was queued
 	Expires    time.Time // when retries end, if it was sent and got no response
-	drained    time.Time // up to which refill has been subtracted from Cost
+	drained    time.Time // the time up to which refilled tokens have been subtracted from Cost
 	Refused    bool      // the store could not write it
 }
 
-// windowSlots is the number of time slots per window. Owed hits in one slot form one debt, dated by the last hit.
+// windowSlots is into how many time slots a sliding window is divided. Undelivered hits in one slot are summed, and get
+// the time of the last one.
 const windowSlots = 256
 
 // slot returns the time slot within which debts may be summed up: the period of a billed quota, a slice of a window, or else 0.
@@ -59,7 +60,7 @@ func (d *Debt) Drain(now time.Time, nodes int) (paid bool) {
 // pauseEnd returns when an owed pause ends.
 func (d *Debt) pauseEnd() time.Time { return d.OwedAt.Add(d.Pause) }
 
-// Billed reports whether a usage report would miss the debt.
+// Billed reports whether the debt changes the usage of a quota with keep_usage, so that losing it would falsify a report.
 func (d *Debt) Billed() bool { return d.Limit.Billing().Keep > 0 && d.Pause == 0 }
 
 // Parts yields the debt in takes that stay within bucket.MaxCost.

@@ -8,7 +8,7 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 )
 
-// unbilled has the dates of the debts that usage reports lack. The lock of the book guards it.
+// unbilled has the time spans of the billed usage that is queued, being delivered, or dropped. Book.mu guards it.
 type unbilled struct {
 	owed, paying, dropped dates
 }
@@ -16,7 +16,7 @@ type unbilled struct {
 // dates has the time span of missing usage for each cause. The key is the omission with From and To cleared.
 type dates map[bucket.Omission]bucket.Omission
 
-// apart is the time after which a drop begins a new omission instead of extending the last one.
+// apart is the time between two losses of usage from which the second begins a new time span, instead of extending the first.
 const apart = int64(time.Hour)
 
 func (all *dates) add(o bucket.Omission) {
