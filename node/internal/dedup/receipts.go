@@ -15,12 +15,12 @@ type receipt uint8
 
 const (
 	unseen     receipt = iota // not received yet, or decided without changing the bucket
-	applied                   // or about to be, earlier in the same message
+	applied                   // it has changed the bucket, or is about to as part of the current message
 	redeemable                // applied, and an earlier refund may still offset it: see bucket.Outcome.Redeemable
-	declined                  // the sender may have given the operation to another owner, or has cancelled it
+	declined                  // never to be applied: the sender has cancelled it, or may have sent it to another owner
 )
 
-// Remembered is how many of the latest ids of a stream have a receipt. They take 512 KiB.
+// Remembered is for how many of a sender's latest operation ids the outcome is kept. That takes 512 KiB for each sender.
 const Remembered = 2 << 20
 
 const (
@@ -37,13 +37,13 @@ type Receipts struct {
 	books map[uint64]*receiptBook
 }
 
-// A receiptBook has the receipts of the latest ids of one stream.
+// A receiptBook records what this node has done with the latest operation ids of one sender.
 type receiptBook struct {
-	idle atomic.Int64 // nanoseconds since its last use
+	idle atomic.Int64 // a duration in nanoseconds: Receipts.Age adds to it, and each use of the book resets it to 0
 
 	mu    sync.Mutex // guards pages; held while operations are applied, so that two copies of one cannot overlap
 	pages [maxPages]*receiptPage
-	first uint64 // number of the first page that trim has left
+	first uint64 // pages with a lower number were freed by trim, so their ids are forgotten
 }
 
 type receiptPage struct {
@@ -115,7 +115,7 @@ func (b *receiptBook) decline(seq uint64) (wasApplied bool) {
 	return p.get(seq) != declined
 }
 
-// declineLinked declines the takes that are linked with a declined one, since they must not be applied without it.
+// declineLinked finds takes that must be applied together. If one of them was refused for good, it refuses the others too.
 func (b *receiptBook) declineLinked(stream uint64, takes []bucket.Take) {
 	for begin, end := 0, 0; begin < len(takes); begin = end {
 		end += bucket.LinkedPrefix(takes[begin:])
@@ -169,22 +169,23 @@ func (r *Receipts) of(stream uint64) *receiptBook {
 	book = r.books[stream]
 	if book == nil {
 		book = new(receiptBook)
-		if len(r.books) < maxStreams { // no cluster has as many nodes
+		if len(r.books) < maxStreams { // bounds the memory; no real cluster has this many senders
 			r.books[stream] = book
 		}
 	}
 	return book
 }
 
-// A stream that is idle for long belongs to a node that has ended or is cut off. It keeps the receipts of its last ids, among which
-// are those that were in flight.
+// A sender that is idle for trimAfter has exited or is cut off. Only its newest lastPages pages of receipts are kept
+// then, which cover the operations that were in flight and may be resent. After forgetAfter, those are dropped too.
 const (
 	trimAfter   = 10 * DoubtFor
 	forgetAfter = BilledDoubtFor + time.Hour
 	lastPages   = 16
 )
 
-// Age trims and drops the streams that are idle for long. The caller passes its interval, so that a stall does not age them.
+// Age frees the receipts of senders that have long been idle. interval is the time between calls. It is used instead of
+// a clock, so that a stall of this process does not count as idle time.
 func (r *Receipts) Age(interval time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -234,8 +235,8 @@ func (p *receiptPage) set(seq uint64, r receipt) {
 	p.bits[seq%pageIDs/4] ^= (p.get(seq) ^ r) << (seq % 4 * 2)
 }
 
-// begin marks the leading takes that can be decided together, and returns how many these are. They have no id, or an
-// unseen one of this stream.
+// begin marks the leading takes that are not duplicates as applied, and returns their number. It stops at the first take
+// whose id was seen before, is too old, or belongs to another stream.
 func (b *receiptBook) begin(stream uint64, takes []bucket.Take) int {
 	for i := range takes {
 		id := &takes[i].ID

@@ -26,8 +26,8 @@ type Stream struct {
 // NewStream returns a stream with a random id.
 func NewStream() *Stream { return &Stream{id: rand.Uint64() | 1} }
 
-// Number gives an id to each take that would count twice if it were repeated. Retries keep the id that they have. Plain
-// takes get one only if all is set.
+// Number gives an id to each operation that would count twice if it were resent. Retries keep their id. Ordinary
+// requests for tokens (OpTake) get one only if all is set.
 func (s *Stream) Number(takes []bucket.Take, to uint64, all bool) {
 	seq := s.last.Add(uint64(len(takes))) - uint64(len(takes))
 	for i := range takes {
