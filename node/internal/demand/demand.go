@@ -16,7 +16,7 @@ type Tracker struct {
 	start time.Time
 	slots [1 << 14]struct { // by Slot
 		wanted atomic.Int64 // tokens that the multi-limit checks in flight on this node want
-		low    atomic.Int64 // until then, counted from start, a large bucket is known to lack its reserve
+		low    atomic.Int64 // until when the bucket counts as nearly empty, in nanoseconds since start
 	}
 }
 
@@ -39,14 +39,15 @@ func (d *Tracker) Slot(t *bucket.Take) Slot {
 	return Slot(1 + maphash.Comparable(d.seed, [2]string{t.Name, t.Key})%uint64(len(d.slots)-1))
 }
 
-// Learn records that a large bucket lacks its reserve, if the outcome of a take shows that.
+// Learn marks a large bucket as nearly empty for LowFor, if an outcome shows less than 1/reserveShare of its burst left.
 func (d *Tracker) Learn(t *bucket.Take, o *bucket.Outcome, at time.Time) {
 	if reserve := t.Limit.Burst() / reserveShare; reserve >= reserveTakes && o.Remaining < reserve {
 		d.slots[d.Slot(t)].low.Store(int64(at.Sub(d.start) + LowFor))
 	}
 }
 
-// Reserve returns how many tokens a bucket is presumed to have without a peek: its reserve, or 0.
+// Reserve returns how many tokens a bucket is presumed to have without a peek. That is 1/reserveShare of its burst, or 0
+// if the bucket is small for this cost or was recently nearly empty.
 func (d *Tracker) Reserve(slot Slot, burst, cost int64, at time.Time) int64 {
 	if reserve := burst / reserveShare; reserve/reserveTakes >= cost && int64(at.Sub(d.start)) >= d.slots[slot].low.Load() {
 		return reserve
