@@ -7,13 +7,14 @@ import (
 	"github.com/tokenring/tokenring/node/internal/kinds"
 )
 
-// A denial ends when the key's first token returns. While the owner is late, nobody spends that token, since a replica counts
-// nothing, so a flood would fail open from then on. A node therefore counts what its failure policy allows for a key that
-// has been denied, and stops at the ceiling: what the limit could have allowed, had the bucket been full and this node its only
-// user. An exact bucket would deny beyond that too (invariant I7), so a client within its limit never reaches it.
-// restored.go clears the count after the refunds and resets that an owner has confirmed.
+// A cached denial ends when the key's first token refills. While the owner is late nobody spends that token, since a
+// replica only reads, so all further checks would fail open. A node therefore counts the tokens that its failure policy
+// allows for a recently denied key, and denies above a ceiling: what a full bucket could have allowed if only this node
+// used it. An exact bucket would deny beyond that too (invariant I7), so a client within its limit never reaches the
+// ceiling. restored.go clears the count after the refunds and resets that an owner has confirmed.
 
-// watchedFor is how long the ceiling applies to a key after its last denial, or the last check that a failure policy has allowed.
+// watchedFor is how long this node keeps capping what failure policies allow for a key. It counts from the key's last
+// denial, or from the last check that a policy has allowed.
 const watchedFor = 10 * time.Second
 
 // A meter counts the tokens of one bucket that failure policies have allowed. Its times count from Recent.start.
@@ -22,12 +23,12 @@ type meter struct {
 	countedAt time.Duration
 	activeAt  time.Duration // time of the key's last denial, or of a later operation that a failure policy has allowed
 	denials   int           // number of denials since the last known refund or reset, up to FloodAfter
-	last      reading       // the latest report of the owner
+	last      reading       // the bucket's usage in the owner's latest response
 }
 
 func (m *meter) isWatched(now time.Duration) bool { return now-m.activeAt < watchedFor }
 
-// recordDenial keeps the meter running, or starts it anew.
+// recordDenial counts a denial of the key. It first resets the meter if the key has been inactive for watchedFor.
 func (m *meter) recordDenial(now time.Duration) {
 	if !m.isWatched(now) {
 		*m = meter{}
@@ -36,7 +37,8 @@ func (m *meter) recordDenial(now time.Duration) {
 	m.activeAt = max(m.activeAt, now)
 }
 
-// usedAt returns the tokens that the limit has yet to refill. A larger plan may have left more than this limit can have.
+// usedAt returns how many of the counted tokens have not refilled by now. It caps the count at the ceiling of l, since
+// the tokens may have been counted under a plan with a larger limit.
 func (m *meter) usedAt(l bucket.Limit, now time.Duration) float64 {
 	return max(min(m.used, ceiling(l))-refill(l, now-m.countedAt), 0)
 }
@@ -50,7 +52,7 @@ func refill(l bucket.Limit, d time.Duration) float64 {
 func ceiling(l bucket.Limit) float64 {
 	capacity := float64(l.Burst())
 	if l.IsQuota() {
-		capacity *= 2 // a period can end at any moment
+		capacity *= 2 // the period can end at any moment, which gives the key a second full quota
 	}
 	return capacity + margin(l)
 }
@@ -58,13 +60,14 @@ func ceiling(l bucket.Limit) float64 {
 // margin returns the tokens that a key may be ahead of its limit, since timeouts bunch up the checks of a steady client.
 func margin(l bucket.Limit) float64 { return refill(l, TTL) }
 
-// isMetered reports whether the entry, which may be nil, is being watched under a limit whose tokens refill.
+// isMetered reports whether this node counts the tokens that failure policies allow for the entry's key. It does so for
+// recently denied keys of limits that refill. e may be nil.
 func (e *denial) isMetered(l bucket.Limit, now time.Duration) bool {
 	return e != nil && e.isWatched(now) && !kinds.RowOf(l).Leases && l.FillTime() > 0
 }
 
-// takesAtOnce reports whether an operation is a take without a wait, or a dry run of one. The node's share of the limit paces
-// the takes that wait.
+// takesAtOnce reports whether an operation is a take without MaxWait, or a dry run of one. Takes with MaxWait need no
+// cap here, since this node's share of the limit already delays them.
 func takesAtOnce(t *bucket.Take) bool {
 	return (t.Op() == bucket.OpTake || t.DryCost > 0) && t.MaxWait == 0
 }

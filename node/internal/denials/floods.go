@@ -30,14 +30,14 @@ const (
 	FloodTTL   = 100 * time.Millisecond
 )
 
-// A flood is a series of denials of one bucket. It never changes.
+// A flood is a series of denials of one bucket. It is immutable, so it can be read without a lock.
 type flood struct {
 	id      bucketID
-	version uint64 // of the rule
+	version uint64 // version of the rule that denied the checks
 	limit   bucket.Limit
 	cost    int64 // cost of the last denied check
-	denied  int   // how many checks in a row, from begin on
-	// The times count from Floods.start.
+	denied  int   // number of denials since begin
+	// The first denial, the last denial, and the end of denying from the cache (0 if that has not begun), since Floods.start.
 	begin, at, until time.Duration
 	decision         bucket.Outcome // the last denial; its durations count from at
 	node             string         // id of the owner

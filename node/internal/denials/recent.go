@@ -19,7 +19,8 @@ import (
 type Recent struct {
 	seed  maphash.Seed
 	start time.Time
-	// After these times all denials and all counts have expired, so an allowed operation need not look for its entry.
+	// When the last cached denial and the last token count expire. After both, an allowed operation has nothing to
+	// update, and skips the lookup.
 	denialsEnd, metersEnd deadline
 	sets                  [1 << 12]denialSet
 }
@@ -50,16 +51,16 @@ type denialSet struct {
 	entries [8]denial
 }
 
-// A denial is the latest one of a bucket. Its times count from Recent.start.
+// A denial is the cache entry for the latest denied check of one bucket. Its times count from Recent.start.
 type denial struct {
 	hash    uint64
-	burst   int64         // of the rule that was denied; the rules of Envoy and CL.THROTTLE change without a version
-	cost    int64         // the smallest that is known to be denied; 0 if the bucket is in debt
+	burst   int64         // the denial holds up to this burst; Envoy and CL.THROTTLE change rules without a version
+	cost    int64         // the smallest cost that is known to be denied; 0 if the bucket is overdrawn
 	expires time.Duration // when the entry is forgotten; never after retry
 	retry   time.Duration // when the bucket may allow this cost again
 	// confirmed is when the bucket's replica last denied too, or 0.
 	confirmed time.Duration
-	meter     // keeps counting after the denial has expired
+	meter     // counts what failure policies allow for the key, even after the denial has expired
 }
 
 // anyBurst is the value of denial.burst for a locked key, which is denied whatever its plan, cost or wait.
@@ -70,7 +71,8 @@ const TTL = time.Second
 
 // NewRecent returns an empty cache.
 func NewRecent() *Recent {
-	return &Recent{seed: maphash.MakeSeed(), start: time.Now().Add(-watchedFor)} // so that a time of 0 has expired
+	// start lies in the past, so that the zero times of unused entries count as expired.
+	return &Recent{seed: maphash.MakeSeed(), start: time.Now().Add(-watchedFor)}
 }
 
 // set returns the set and the hash of a bucket. The rule's version is part of the hash, so an edit invalidates denials.
@@ -112,11 +114,12 @@ func (e *denial) denies(t *bucket.Take, now time.Duration) bool {
 
 // isDisprovedBy reports whether an allowed operation shows that the denial no longer holds.
 func (e *denial) isDisprovedBy(t *bucket.Take, o *bucket.Outcome) bool {
-	gotAsMuch := t.Asks() && t.Wanted() >= e.cost && o.Wait == 0 && !o.Withheld // a withheld take does not report its wait
+	// A take that was withheld, because another limit denied its check, reports no wait and so proves nothing.
+	gotAsMuch := t.Asks() && t.Wanted() >= e.cost && o.Wait == 0 && !o.Withheld
 	return o.LockedFor == 0 && (t.Op().Restores() || gotAsMuch)
 }
 
-// end forgets the denial, but keeps its meter.
+// end forgets the denial, but keeps the count of tokens that failure policies have allowed for the key.
 func (e *denial) end() { *e = denial{hash: e.hash, meter: e.meter} }
 
 // extend keeps an entry for another TTL. The caller holds the lock of its set.
@@ -126,7 +129,7 @@ func (d *Recent) extend(e *denial, now time.Duration) {
 	d.watch(e, now)
 }
 
-// watch renews the meter of a key that has been denied. The caller holds the lock of its set.
+// watch records a denial, so that what failure policies allow for the key stays capped. The caller holds the lock of e's set.
 func (d *Recent) watch(e *denial, now time.Duration) {
 	e.recordDenial(now)
 	if e.used > 0 {
@@ -166,12 +169,14 @@ func (d *Recent) Add(t *bucket.Take, o *bucket.Outcome, sent time.Time, took tim
 		e.confirmed = 0
 	}
 	d.extend(e, now)
-	if !t.Advisory { // a replica refills from the arrival of a change, so it can overstate the usage
+	// Ignore the usage that a replica reports. It can be too high, since a replica starts to refill only when a change arrives.
+	if !t.Advisory {
 		e.remember(t.Limit, &r)
 	}
 }
 
-// extentOf returns up to which burst, from which cost and until when the denial of a take holds.
+// extentOf returns which later checks a denial also applies to: those with at most this burst and at least this cost,
+// until the time retry.
 func extentOf(t *bucket.Take, o *bucket.Outcome, now time.Duration) (burst, cost int64, retry time.Duration) {
 	cost, retry = t.Wanted(), math.MaxInt64
 	if o.RetryAfter != bucket.Never {
@@ -182,7 +187,7 @@ func extentOf(t *bucket.Take, o *bucket.Outcome, now time.Duration) (burst, cost
 		return anyBurst, 0, now + o.LockedFor
 	case t.Op() == bucket.OpCharge:
 		cost = 0
-	case kinds.RowOf(t.Limit).Leases: // slots are released at any time, through any node
+	case kinds.RowOf(t.Limit).Leases: // expire soon, since a concurrency slot can be released at any time through any node
 		retry = min(retry, now+TTL)
 	}
 	return t.Limit.Burst(), cost, retry
@@ -215,7 +220,7 @@ func (d *Recent) AddFromReplica(t *bucket.Take, o *bucket.Outcome, at time.Time)
 	}
 }
 
-// JustConfirmed reports whether Has is true, and the replica has said so within confirmedFor.
+// JustConfirmed reports whether a cached denial applies to t, and the bucket's replica has denied too within confirmedFor.
 func (d *Recent) JustConfirmed(t *bucket.Take) bool {
 	s, hash := d.set(t)
 	s.mu.Lock()
@@ -233,7 +238,8 @@ func (d *Recent) Has(t *bucket.Take) bool {
 	return s.find(hash).denies(t, time.Since(d.start))
 }
 
-// WillDeny reports whether this node denies a take if its owner is late: Has is true, or the take is above the ceiling.
+// WillDeny reports whether this node denies a take if its owner is late. It does if a cached denial applies, or if
+// failure policies have already allowed as much for the key as its limit could.
 func (d *Recent) WillDeny(t *bucket.Take) bool {
 	s, hash := d.set(t)
 	s.mu.Lock()
