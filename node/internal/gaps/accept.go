@@ -15,13 +15,13 @@ import (
 type acceptance struct {
 	Subject string `json:"s"`
 	From    int64  `json:"f,omitempty"`
-	To      int64  `json:"t,omitempty"` // 0 for the gap of a run, whose end may be learned later
+	To      int64  `json:"t,omitempty"` // 0 if the gap ends with a process, whose end may be learned later
 	At      int64  `json:"a"`
 	By      string `json:"b,omitempty"`
 	Reason  string `json:"r"`
 }
 
-// maxAcceptances bounds the register. The oldest go first.
+// maxAcceptances is the most accepted gaps that the register remembers. The oldest are dropped first.
 const maxAcceptances = 1024
 
 func (a acceptance) covers(subject string, from, to int64) bool {
@@ -37,15 +37,15 @@ func (r *Register) acceptanceOf(g gap) *acceptance {
 	return nil
 }
 
-// id names a gap for operators. A gap that grows backwards gets a new one, so nobody accepts more than they have seen.
+// id returns the id by which operators accept a gap. It changes if the gap's start moves, so nobody accepts more than they saw.
 func (g gap) id() string {
-	if g.ID != "" { // it has become a part of another gap
+	if g.ID != "" { // the gap was merged into another one, and keeps its earlier id
 		return g.ID
 	}
 	return fmt.Sprintf("%010x", xxhash.Sum64String(fmt.Sprint(g.subject, " ", g.From))>>24)
 }
 
-// show returns gaps as reports list them.
+// show converts gaps to the intervals that usage reports list, with their ids and acceptances.
 func (r *Register) show(all []gap) []usage.Interval {
 	shown := make([]usage.Interval, len(all))
 	for i, g := range all {
@@ -55,7 +55,7 @@ func (r *Register) show(all []gap) []usage.Interval {
 		}
 		if a := r.acceptanceOf(g); a != nil {
 			in.Accepted = usage.Acceptance{At: a.At, By: a.By, Reason: a.Reason}
-			in.To = cmp.Or(in.To, max(a.At, in.From)) // the operator vouches that the node has ended
+			in.To = cmp.Or(in.To, max(a.At, in.From)) // accepting an open gap ends it: the operator vouches that the node has stopped
 		}
 		in.From = max(in.From, g.created)
 		shown[i] = in

@@ -9,7 +9,7 @@ import (
 )
 
 // This file connects the register with the billing history of quotas (billing.Book), which it sends and saves with its
-// own data. It also tracks the date at which the cluster's records begin.
+// own data. It also tracks the time at which the cluster's records begin.
 
 // Carry sets the billing history that is sent and saved with the register. Call it before any other method.
 func (r *Register) Carry(b *billing.Book) { r.book = b }
@@ -30,8 +30,8 @@ func (r *Register) historiesAfter(after Version) billing.Histories {
 	return r.book.Export(func(name string) bool { return r.historyChanged[name] > after })
 }
 
-// factsToSend returns the facts for a message, or nil if they are not due. It adds the usage that edits have erased, as
-// omissions. Older releases ignore the billing history, and would otherwise call such a report complete.
+// factsToSend returns r.facts for a message, or nil if they need not be sent. It adds the usage that edits of limits have erased to
+// the list of losses. Older releases ignore the billing history, and would otherwise call their reports complete.
 func (r *Register) factsToSend(areDue, bookChanged bool) *facts {
 	if !areDue && !bookChanged {
 		return nil
@@ -48,8 +48,8 @@ func (r *Register) factsToSend(areDue, bookChanged bool) *facts {
 	return &f
 }
 
-// noteQuota adds a quota from another node's register to the billing history, which an older release does not send.
-// created is the date of the last status before the quota existed, if that is known.
+// noteQuota adds a quota that another node has named to the billing history, since older releases send no history.
+// created is the time of the last heartbeat before the quota existed, if that is known.
 func (r *Register) noteQuota(name string, created int64) {
 	existedBy := r.date()
 	if created > minDate {
@@ -70,7 +70,7 @@ func (r *Register) editGaps(s usage.Scope) []usage.Interval {
 	return all
 }
 
-// CountedSince returns the date at which the records of this cluster begin.
+// CountedSince returns the time at which the records of this cluster begin.
 func (r *Register) CountedSince() int64 {
 	if r.facts.Began == 0 {
 		return r.firstRecord()
@@ -78,7 +78,8 @@ func (r *Register) CountedSince() int64 {
 	return max(r.facts.Began, r.facts.Wiped)
 }
 
-// firstRecord returns the start of the oldest run, or the date of buckets that a release without a register has saved.
+// firstRecord returns the earliest known time of counting: the start of the oldest process on record, or the timestamp
+// of buckets that a release without a register has saved.
 func (r *Register) firstRecord() int64 {
 	first := earliest(r.self.Began, r.countedAt)
 	for _, x := range r.runs {
@@ -89,8 +90,8 @@ func (r *Register) firstRecord() int64 {
 	return first
 }
 
-// begin records that the cluster has counted since a date, which is 0 for none. The result is in whole seconds, and stays
-// when runs are pruned or their clocks drift.
+// begin moves the start of the cluster's records back to the given time, unless that is 0. The start is stored in whole
+// seconds, so that it stays the same when old processes are forgotten or clocks drift.
 func (r *Register) begin(date int64) {
 	date -= date % int64(time.Second)
 	if date != 0 && (r.facts.Began == 0 || date < r.facts.Began) {

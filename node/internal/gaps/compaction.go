@@ -11,14 +11,14 @@ import (
 // A quota's ledger has one usage counter for each former owner. Compaction adds them up, after which usage that arrives late can no
 // longer be merged exactly.
 
-// returnTimeout is how long compaction waits for an absent run that may still bring usage.
+// returnTimeout is how long the compaction of usage counters waits for an absent node that may return with more usage.
 const returnTimeout = int64(time.Hour)
 
-// Settled reports whether no run is expected to bring usage that its owner lacks. Sure is false if a node has crashed and been
-// replaced under another id, since its disk may still return.
+// Settled reports whether usage counters can be compacted, because no node is expected to bring usage that the owners
+// lack. sure is false if a node has crashed and been replaced under another id, since its disk may still return.
 func (r *Register) Settled() (settled, sure bool) {
 	alone, newest := !r.hasPeers(), r.newestNode()
-	if (alone || r.self.Damaged) && r.up() < returnTimeout { // it may be cut off from nodes that its disk does not name
+	if (alone || r.self.Damaged) && r.up() < returnTimeout { // this node may be cut off from nodes that it has no record of
 		return false, false
 	}
 	sure = true
@@ -45,7 +45,7 @@ func (r *Register) Settled() (settled, sure bool) {
 	return true, sure
 }
 
-// newestNode returns when the last node with a new id has begun. One that restarts replaces no other.
+// newestNode returns when the newest node id first started. Restarts do not count, since only a new node replaces a crashed one.
 func (r *Register) newestNode() (newest int64) {
 	first := map[string]int64{}
 	for _, x := range r.runs {
@@ -57,8 +57,8 @@ func (r *Register) newestNode() (newest int64) {
 	return newest
 }
 
-// Compacted records when this node has last compacted a ledger. Usage that absent runs bring later may not add up any more, so their
-// return no longer closes their gaps.
+// Compacted records when this node last merged a quota's per-owner usage counters into one. Usage that absent nodes
+// bring after that cannot be added exactly, so their gaps stay even if they return.
 func (r *Register) Compacted(at int64) {
 	if at == r.compactedAt {
 		return

@@ -11,10 +11,10 @@ import (
 	"github.com/tokenring/tokenring/node/usage"
 )
 
-// This file judges billed operations that were sent without a response. They are retried for as long as their receiver may
-// return. If it has failed instead, its own gap covers those that were in flight then.
+// This file decides whether billed operations that got no response leave a gap in usage reports. They are retried for as long as
+// their receiver may return. If it has failed instead, the gap of that failure covers those that were in flight then.
 
-// DoubtOf describes the operations that this node has sent to receiver since a date, without getting a response.
+// DoubtOf describes the operations that this node has sent to receiver since the given time, without getting a response.
 func (r *Register) DoubtOf(receiver uint64, from int64) Doubt {
 	d := Doubt{Receiver: receiver, From: from, Age: r.date() - from}
 	if x := r.runs[receiver]; x != nil {
@@ -23,15 +23,15 @@ func (r *Register) DoubtOf(receiver uint64, from int64) Doubt {
 	return d
 }
 
-// An abandoned has the operations of one limit that got no response from one receiver, and are no longer retried. Their
-// gap is computed for each query, since a receiver that seemed to have crashed may return.
+// An abandoned is the time range of one limit's operations that got no response from one receiver, and are no longer retried.
+// Whether they make a report incomplete is decided for each query, since a receiver that seemed to have crashed may return.
 type abandoned struct {
 	Doubt
 	Name string `json:"n"`
 	To   int64  `json:"t"`
 }
 
-// span returns the dates between which the operations may have counted. It begins before From, which is when the first
+// span returns the times between which the operations may have counted. It begins before From, which is when the first
 // one timed out.
 func (a abandoned) span() (from, to int64) { return a.From - crashWindow, a.To + endMargin }
 
@@ -42,9 +42,9 @@ func (r *Register) Abandon(o bucket.Omission) {
 }
 
 func (r *Register) abandon(a abandoned) {
-	if r.runs[a.Receiver] == nil { // without a record of the receiver, the gap cannot be judged later
+	if r.runs[a.Receiver] == nil { // the receiver is unknown, so its fate can never be looked up: record the gap now
 		reason := usage.Lost
-		if r.metOlderRelease { // the receiver may have run a release without a register
+		if r.metOlderRelease { // nodes of old releases are never on record, so assume an ordinary crash
 			reason = usage.Crash
 		}
 		from, to := a.span()
@@ -73,24 +73,24 @@ func (r *Register) gapOfAbandoned(a abandoned) gap {
 		g.Reason = usage.Crash
 		return g
 	}
-	// Accepting the gap of a receiver ends the retries. So the operations within that gap stay a part of it, also if the receiver
-	// returns and the rest of its usage is merged.
+	// When an operator accepts the gap of a failed receiver, retries to it end. So that acceptance also covers the
+	// operations that were given up within the gap, even if the receiver returns and the rest of its usage is merged.
 	boot := fmt.Sprint(" ", a.Receiver)
 	for i := range r.facts.Accepted {
 		known := &r.facts.Accepted[i]
 		isOfReceiver := strings.HasPrefix(known.Subject, endPrefix) && strings.HasSuffix(known.Subject, boot)
 		if isOfReceiver && known.From <= from && a.To <= known.At {
-			g.ID = g.id() // an operator may have listed it before
+			g.ID = g.id() // keep the old id, which an operator may already have seen
 			g.subject = known.Subject
 		}
 	}
 	return g
 }
 
-// inFlightOf returns the gaps for the operations that a live run still retries to runs that have failed. The gap of a receiver is not
-// enough, since an operation may have been sent after the receiver's end.
+// inFlightOf returns the gaps for the operations that the live process x still retries to failed nodes. The gap of such
+// a node does not always cover them, since they may have been sent after it died.
 func (r *Register) inFlightOf(x *run) (all []gap) {
-	if x.Uptime == 0 && x.Owed != 0 { // v0.4.0 does not list its doubts, and soon drops them
+	if x.Uptime == 0 && x.Owed != 0 { // x runs v0.4.0, which does not list its unanswered operations and soon drops them
 		return []gap{{Interval: usage.Interval{Reason: usage.Crash, From: x.Owed - crashWindow, To: x.Seen}}}
 	}
 	for _, d := range x.Doubts {
@@ -102,8 +102,8 @@ func (r *Register) inFlightOf(x *run) (all []gap) {
 	return all
 }
 
-// inFlightWindow is how long before the last known status of a failed run an operation may have been sent, and still belong to its crash.
-// The run may have gone on for the rest of the crashWindow after that status.
+// inFlightWindow is how long before a failed node's last heartbeat an unanswered operation may have been sent to it, and still count
+// as lost in the crash. It is half of crashWindow, since the node may have lived for the other half after that heartbeat.
 const inFlightWindow = crashWindow / 2
 
 // wasInFlight reports whether operations were sent so close to the failure of their receiver that its gap accounts for them.
@@ -116,8 +116,8 @@ func (r *Register) wasInFlight(d Doubt) bool {
 	return hasFailed && d.From >= x.Seen-inFlightWindow
 }
 
-// DoubtFor returns up to which age operations should be retried to a run.
-// isMember says whether this node still tries to reach it.
+// DoubtFor returns up to which age unanswered operations should be resent to the process with this boot ID. isMember
+// says whether this node still tries to reach it.
 func (r *Register) DoubtFor(boot uint64, isMember bool) time.Duration {
 	x := r.runs[boot]
 	switch {
@@ -127,7 +127,8 @@ func (r *Register) DoubtFor(boot uint64, isMember bool) time.Duration {
 		return dedup.DoubtFor
 	case !x.connected && r.isOver(x):
 		return 0
-	case !x.connected && r.end(x) != 0: // a stopping node still responds, and a reported crash can be a mistake
+	case !x.connected && r.end(x) != 0:
+		// The receiver seems to have ended. Retry briefly anyway: a stopping node still responds, and a crash report can be wrong.
 		return dedup.DoubtFor
 	case x.Uptime == 0:
 		return dedup.OlderBilledDoubtFor
@@ -135,13 +136,13 @@ func (r *Register) DoubtFor(boot uint64, isMember bool) time.Duration {
 	return dedup.BilledDoubtFor
 }
 
-// isOver reports whether another run has followed this one, or an operator has said that it has ended.
+// isOver reports whether the process x is surely gone: its node has restarted, or an operator has accepted its open gap.
 func (r *Register) isOver(x *run) bool {
 	isAccepted := func(g gap) bool { return g.To == 0 && r.acceptanceOf(g) != nil }
 	return r.successor(x) != nil || slices.ContainsFunc(r.gapsOf(x), isAccepted)
 }
 
-// LeavesDoubts reports whether this run, if it ended now, would leave a gap for operations in doubt.
+// LeavesDoubts reports whether exiting now would make reports incomplete, because of billed operations that got no response.
 func (r *Register) LeavesDoubts() bool {
 	return slices.ContainsFunc(r.self.Doubts, func(d Doubt) bool { return !r.wasInFlight(d) })
 }

@@ -12,20 +12,20 @@ import (
 	"github.com/tokenring/tokenring/node/usage"
 )
 
-// facts are what the register knows apart from runs: the losses that no data can undo, and what operators have accepted.
+// facts are the register's data that belong to no single process, such as permanent losses of usage and accepted gaps.
 type facts struct {
-	// Omitted is sorted by From. Those of one limit and reason are more than joinWithin apart.
+	// Omitted has the known losses of usage, sorted by From. Those of one limit and reason are merged if within joinWithin.
 	Omitted []omission `json:"omitted,omitempty"`
-	// Discarded has for each quota the end of the latest period whose usage some node's keep_usage has discarded.
+	// Discarded has, for each quota, the end of the latest period that some node has deleted because keep_usage had passed.
 	Discarded map[string]int64 `json:"discarded,omitempty"`
-	// Created has for each quota the date before which it had no usage. v0.4.0 drops it, which makes that date unknown.
+	// Created has for each quota the time before which it had no usage. v0.4.0 drops it, which makes that time unknown.
 	Created   map[string]int64 `json:"created,omitempty"`
-	Abandoned []abandoned      `json:"abandoned,omitempty"` // their receivers are all in the register
+	Abandoned []abandoned      `json:"abandoned,omitempty"` // unanswered operations that were given up; each receiver is in Register.runs
 	Accepted  []acceptance     `json:"accepted,omitempty"`  // sorted by At
-	Horizon   int64            `json:"horizon,omitempty"`   // runs that were last seen by then are pruned
-	// SetBack is the date from which the clock of this node was last set back: see Leap. Other nodes ignore it.
+	Horizon   int64            `json:"horizon,omitempty"`   // processes that were last seen by this time are dropped from the register
+	// SetBack is what this node's clock showed before it last jumped back: see Leap. Other nodes ignore it.
 	SetBack int64 `json:"set_back,omitempty"`
-	// Began is the date at which the records begin, unless Redis was found empty at the later date Wiped.
+	// Began is when the cluster's usage records begin. If Redis was later found empty, they begin at Wiped instead.
 	Began int64 `json:"began,omitempty"`
 	Wiped int64 `json:"wiped,omitempty"`
 }
@@ -38,7 +38,7 @@ type omission struct {
 	Reason string `json:"r"`
 	From   int64  `json:"f"`
 	To     int64  `json:"t"`
-	InBook bool   `json:"e,omitempty"` // a copy from the billing history, only for older releases: see factsToSend
+	InBook bool   `json:"e,omitempty"` // copied from the billing history for older releases; newer ones ignore it
 }
 
 func (o omission) gap() gap {
@@ -47,15 +47,15 @@ func (o omission) gap() gap {
 
 const (
 	joinWithin   = int64(time.Minute)
-	maxOmissions = 32 // of one limit and reason; beyond that, the oldest two are joined
+	maxOmissions = 32 // the most losses kept for one limit and reason; beyond it, the oldest two merge
 
-	// maxClockSkew is how far ahead the date of another node can be. Each may be off the median by the tolerance.
+	// maxClockSkew is how far another node's clock can be ahead. Each clock may be off the cluster's median by clocks.Tolerance.
 	maxClockSkew = 3 * int64(clocks.Tolerance)
-	// foresight is how far in the future an omission may end.
+	// foresight is how far in the future, beyond clock skew, a recorded loss may end. A later end implies a wrong clock.
 	foresight = time.Minute
-	// maxDate lies after all facts.
+	// maxDate is later than any real timestamp. Merging with it as the current time rejects nothing as lying in the future.
 	maxDate = math.MaxInt64 / 2
-	// minDate is the earliest date, since 0 is none.
+	// minDate is the earliest possible timestamp, since 0 means unset.
 	minDate = 1
 )
 
@@ -68,14 +68,14 @@ func (r *Register) touchFacts() {
 	r.factsChanged, r.factsDue = r.version, r.version
 }
 
-// Omit records a loss, unless it is dated by a clock that has been set back since: see redate.
+// Omit records a loss of usage. It ignores one that ends in the future, as after the clock was set back: see redate.
 func (r *Register) Omit(loss bucket.Omission) {
 	if o := (omission{Name: loss.Name, Reason: loss.Reason, From: loss.From, To: loss.To}); !o.liesBeyond(r.date()) {
 		r.omit(o)
 	}
 }
 
-// omit adds an omission, and joins it with nearby ones of the same limit and reason.
+// omit records a loss of usage, and merges it with those of the same limit and reason that are within joinWithin of it.
 func (r *Register) omit(o omission) {
 	all := r.facts.Omitted
 	alike := func(p omission) bool { return p.Name == o.Name && p.Reason == o.Reason }
@@ -107,7 +107,8 @@ func (r *Register) omit(o omission) {
 	r.touchFacts()
 }
 
-// omissionsOf returns the omissions of a limit. It leaves out those that only repeat the gap of a run: see Compacted.
+// omissionsOf returns the recorded losses of a limit as gaps. It skips those that a gap in ofRuns already covers, since
+// Compacted records the gaps of absent nodes a second time as losses.
 func (r *Register) omissionsOf(limit string, ofRuns []gap) (all []gap) {
 	for _, o := range r.facts.Omitted {
 		repeats := func(g gap) bool {
@@ -120,7 +121,7 @@ func (r *Register) omissionsOf(limit string, ofRuns []gap) (all []gap) {
 	return all
 }
 
-// Discard records that a node no longer keeps the periods of a quota that had ended by a date.
+// Discard records that a node no longer keeps the periods of a quota that had ended by the given time.
 func (r *Register) Discard(name string, end int64) {
 	if end > r.facts.Discarded[name] {
 		r.facts.Discarded[name] = end
@@ -164,7 +165,8 @@ func (r *Register) markUnrecordedPast() {
 	}
 }
 
-// sinceCreation leaves out the time before a quota existed.
+// sinceCreation drops the gaps that ended before a quota was created, and marks the others to be shown only from then
+// on. Gaps with the reason NotKept stay as they are.
 func (r *Register) sinceCreation(limit string, all []gap) []gap {
 	created := r.facts.Created[limit]
 	if r.isFuture(created) {
@@ -188,7 +190,8 @@ func (r *Register) sinceCreation(limit string, all []gap) []gap {
 // WasQuota reports whether any node has had a quota of this name.
 func (r *Register) WasQuota(name string) bool { return r.facts.Discarded[name] != 0 }
 
-// mergeFacts merges facts, except for those that lie beyond a date. The node that has such a fact corrects it: see redate.
+// mergeFacts merges the facts from a message. It skips those that lie in the future as seen from the given time: they
+// come from a wrong clock, and their sender corrects them in redate.
 func (r *Register) mergeFacts(in *facts, date int64) {
 	r.begin(in.Began)
 	r.wipe(in.Wiped)
@@ -196,7 +199,7 @@ func (r *Register) mergeFacts(in *facts, date int64) {
 		r.accept(a)
 	}
 	for _, a := range in.Abandoned {
-		if r.runs[a.Receiver] != nil { // otherwise its receiver was pruned, which has turned it into an omission
+		if r.runs[a.Receiver] != nil { // an unknown receiver was pruned, which has already recorded these operations as a gap
 			r.abandon(a)
 		}
 	}
@@ -229,10 +232,9 @@ func (r *Register) raiseHorizon(date int64) {
 	}
 }
 
-// redate moves facts that are dated in the future to the present, after the clock has been set back. Otherwise they would make
-// all reports incomplete until their date. Usage that a quota has discarded too early becomes a gap up to now.
-//
-// It may also be the present clock that is wrong. So if that later jumps forward, these gaps follow it.
+// redate moves future timestamps in r.facts to the present, after the clock was set back. They would otherwise make all
+// reports incomplete until that time. If a quota has deleted a period too early, that becomes a gap up to now. Setting
+// the clock back may itself have been the mistake, so a later jump forward extends these gaps to the new time.
 func (r *Register) redate(jump int64) {
 	now := r.date()
 	for name, end := range r.facts.Discarded {

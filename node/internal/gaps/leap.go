@@ -1,16 +1,14 @@
 package gaps
 
-// This file notices when the corrected clock jumps while this node has usage. One of the two times was wrong, so usage may be in
-// the wrong period, and a period may have ended early.
+// This file detects jumps of the wall clock (as corrected to the cluster's time) while this node has usage. The clock
+// was wrong before or after the jump, so usage may be in the wrong period, and a period may have ended early.
 
-// CountedAt records that the disk has usage that was saved at a date. Call it before Restore.
+// CountedAt records that the disk has usage that was saved at the given time. Call it before Restore.
 func (r *Register) CountedAt(date int64) { r.countedAt = max(r.countedAt, date) }
 
-// Leap returns the dates between which the clock has jumped since the last call, or since CountedAt. Call it often while this node
-// has usage.
-//
-// A jump forward is usually time that has passed during a restart or a suspension. It counts only if it undoes a jump back, or if
-// other nodes have overruled the clock.
+// Leap reports whether the clock has jumped since the last call or since CountedAt, and between which timestamps. Call it often
+// while this node has usage. A step forward is usually real time that passed during a restart or a suspension. So it is reported
+// only if it undoes an earlier jump back, or if overruled says that this node has replaced its time with that of other nodes.
 func (r *Register) Leap(overruled bool) (earlier, later int64, ok bool) {
 	last, now := r.countedAt, r.date()
 	r.countedAt = now

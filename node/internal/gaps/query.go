@@ -17,14 +17,14 @@ const Patience = 4 * time.Second
 type gap struct {
 	usage.Interval
 	subject string // names its cause, alike on all nodes; ids and stored acceptances depend on the exact text
-	ofRun   bool   // it ends with a run, so an acceptance still holds when that end becomes known
-	created int64  // date at which the queried quota was created; earlier time is not shown
+	ofRun   bool   // the gap ends when a process does, so an acceptance still holds once that time becomes known
+	created int64  // time at which the queried quota was created; earlier time is not shown
 }
 
-// endPrefix begins the subject of the gap at the end of a run. The date of its last status and its boot follow.
+// endPrefix begins gap.subject for usage lost when a process ended. The time of its last status and its boot ID follow.
 const endPrefix = "end "
 
-// gapsOf returns what may be missing of one run.
+// gapsOf returns the time ranges in which usage that the process x has counted may be missing from reports.
 func (r *Register) gapsOf(x *run) (all []gap) {
 	add := func(cause string, reason usage.Reason, from, to int64) {
 		in := usage.Interval{Reason: reason, From: from, To: to, Node: x.ID, Partitions: x.Partitions}
@@ -42,11 +42,11 @@ func (r *Register) gapsOf(x *run) (all []gap) {
 	return all
 }
 
-// pendingOf returns the gap for usage that a live run has on its way, and that a query has to wait for.
+// pendingOf returns a gap if the live process x has yet to deliver usage that belongs in the report that q describes.
 func (r *Register) pendingOf(x *run, q Query) (g gap, ok bool) {
 	minPendingAge, minDoubtAge := int64(Patience), int64(Patience)
 	if q.Await {
-		minPendingAge, minDoubtAge = 0, x.receivedAt-int64(q.Since) // later operations are no concern of the report
+		minPendingAge, minDoubtAge = 0, x.receivedAt-int64(q.Since) // ignore operations sent after the report began
 	}
 	g.Interval = usage.Interval{Reason: usage.Pending, From: x.Seen, Node: x.ID, Partitions: x.Partitions}
 	g.subject = fmt.Sprint("pending ", x.Boot)
@@ -65,12 +65,12 @@ func (r *Register) pendingOf(x *run, q Query) (g gap, ok bool) {
 	return g, ok && r.live(x)
 }
 
-// undecided reports whether a run has gone silent so recently that it may yet turn out to have crashed, or to have reconnected.
+// undecided reports whether a process has gone silent so recently that it may yet turn out to have crashed, or to have reconnected.
 func (r *Register) undecided(x *run) bool {
 	return !r.live(x) && r.up()-x.updatedAt < crashWindow && r.end(x) == 0
 }
 
-// A Query asks what a report may lack. Without Await, it leaves out what may clear up within moments.
+// A Query asks which usage a report may lack. Unless Await is set, gaps that may close within seconds are left out.
 type Query struct {
 	usage.Scope
 	Since time.Duration // with Await, the monotonic time at which the report began
@@ -99,8 +99,8 @@ func (r *Register) Gaps(q Query) []usage.Interval {
 		}
 	}
 	shown := append(r.show(r.sinceCreation(q.Limit, all)), r.editGaps(q.Scope)...)
-	// If at least as many runs are missing as in touch, it may be this node that is cut off. Accepted runs have an end, so the
-	// survivors of nodes that are gone for good get complete reports.
+	// If at least half of the nodes are missing, it may be this node that is cut off. A node whose gap an operator has
+	// accepted has To set and does not count, so that the survivors of a permanent loss get complete reports.
 	missing, since := 0, int64(maxDate)
 	for i := range shown {
 		if in := &shown[i]; in.To == 0 && (in.Reason == usage.Silent || in.Reason == usage.Lost) {
@@ -114,14 +114,14 @@ func (r *Register) Gaps(q Query) []usage.Interval {
 	return shown
 }
 
-// Lost reports whether the usage of a run is missing, and no operator has accepted that. A run without a record counts as lost.
+// Lost reports whether the usage of a process is missing, and no operator has accepted that. A process without a record counts as lost.
 func (r *Register) Lost(boot uint64) bool {
 	x := r.runs[boot]
 	return x == nil || slices.ContainsFunc(r.gapsOf(x), func(g gap) bool { return g.Reason == usage.Lost && r.acceptanceOf(g) == nil })
 }
 
-// Current reports whether each live run has sent its status since a report began and has nothing pending, and whether the fate of the
-// others is known.
+// Current reports whether a report can stop waiting: each live node has sent a heartbeat since the report began and has
+// no undelivered usage, and no node has gone silent too recently to be judged.
 func (r *Register) Current(q Query) bool {
 	for _, x := range r.runs {
 		_, pending := r.pendingOf(x, q)

@@ -55,33 +55,34 @@ import (
 // A Version counts the changes of one Register.
 type Version uint64
 
-// A Register has all runs and omissions that a node knows of.
+// A Register is a node's record of all node processes (runs) in the cluster, and of all known losses of usage.
 type Register struct {
 	date    func() int64
 	uptime  func() time.Duration
 	self    *run
-	runs    map[uint64]*run // by boot
+	runs    map[uint64]*run // by boot ID, the random number that identifies a process
 	facts   facts
 	version Version
 
-	// The facts are sent as a whole, after a change and at intervals of resendFactsEvery.
+	// The field facts is always sent in full: after a change, and at intervals of resendFactsEvery.
 	factsChanged Version // version at their last change
 	factsDue     Version // version at their last change or periodic resend
 	factsSent    int64   // uptime of the last periodic resend
 
 	book           *billing.Book
-	bookChanged    Version            // version at the book's last change
+	bookChanged    Version            // version at the last change of the billing history
 	historyChanged map[string]Version // the same for each limit
 
-	compactedAt       int64           // date of this node's last compaction
-	hasUnrecordedPast bool            // see markUnrecordedPast
-	metOlderRelease   bool            // see Inherit
-	rewound           map[string]bool // quotas whose Discarded date lay in the future: see redate
-	countedAt         int64           // the last date at which this node had usage: see Leap
-	lastOnDisk        uint64          // boot of the run that has written the data directory last, or 0
+	compactedAt       int64           // when this node last merged the usage counters of former owners
+	hasUnrecordedPast bool            // usage may be older than the register, so the age of quotas is unknown
+	metOlderRelease   bool            // usage may come from a release that has no register
+	rewound           map[string]bool // quotas that discarded usage before the clock was set back: see redate
+	countedAt         int64           // the last time at which this node had usage; Leap detects clock jumps by it
+	lastOnDisk        uint64          // boot ID of the last process that wrote the data directory, or 0
 }
 
-// resendFactsEvery is how often unchanged facts are sent again. A node whose clock was behind has ignored them as lying in the future.
+// resendFactsEvery is how often Register.facts is sent even if unchanged. A node ignores entries with future timestamps,
+// so one whose clock was behind needs them again.
 const resendFactsEvery = int64(30 * time.Second)
 
 // A message is the encoding of changes. It is saved on disk, so a later release may only add fields.
@@ -92,8 +93,8 @@ type message struct {
 	Billing billing.Histories `json:"billing,omitempty"`
 }
 
-// New returns the register of a run that begins now. date returns the corrected wall clock, and uptime the monotonic
-// time since the start.
+// New returns the register of a process that starts now. The first function returns the wall clock, corrected to the
+// cluster's time, in Unix nanoseconds. uptime returns the monotonic time since the start.
 func New(id string, boot uint64, date func() int64, uptime func() time.Duration) *Register {
 	self := &run{Boot: boot, ID: id}
 	r := &Register{date: date, uptime: uptime, self: self, runs: map[uint64]*run{boot: self}, facts: newFacts(), rewound: map[string]bool{}}
@@ -102,10 +103,10 @@ func New(id string, boot uint64, date func() int64, uptime func() time.Duration)
 	return r
 }
 
-// up returns the uptime of this run, which is never 0.
+// up returns the uptime of this process in nanoseconds. It is never 0, since 0 stands for "never".
 func (r *Register) up() int64 { return int64(r.uptime()) + 1 }
 
-// touch marks a run as changed, so that it is sent and saved.
+// touch marks a process as changed, so that it is sent and saved.
 func (r *Register) touch(x *run) {
 	r.version++
 	x.version = r.version
@@ -120,7 +121,7 @@ func (r *Register) Update(s Status) {
 	r.trackPending(r.self)
 	r.touch(r.self)
 	r.endEarlierRuns()
-	if s.Partitions > 0 { // until then the clock may not have been compared with those of other nodes
+	if s.Partitions > 0 { // until this node owns partitions, its clock may not have been checked against other nodes
 		r.redate(r.self.Began - began)
 		r.markClocksAhead()
 		if r.facts.Began == 0 || r.isFuture(r.facts.Began) {
@@ -162,8 +163,8 @@ func (r *Register) endEarlierRuns() {
 	}
 }
 
-// isOwn reports whether a run is of this node. After a change of the node's id, only the disk shows that. If the run that wrote the
-// disk still sends statuses, it is another node, whose disk was cloned.
+// isOwn reports whether x is a process of this node: it has the same node id, or it wrote this data directory under
+// another id. If that writer still sends heartbeats, it is another node, whose disk was cloned.
 func (r *Register) isOwn(x *run) bool {
 	return x.ID == r.self.ID || x.Boot == r.lastOnDisk && x.receivedAt == 0
 }
@@ -173,7 +174,7 @@ func (r *Register) Encode(after Version) ([]byte, Version) {
 	return r.encode(after, r.factsDue > after, func(x *run) bool { return x.version > after })
 }
 
-// Save is Encode for the disk. It also includes the connected runs, whose statuses Encode does not relay.
+// Save is like Encode, but for the disk. It adds the statuses of connected peers, which Encode omits since they send their own.
 func (r *Register) Save(after Version) ([]byte, Version) {
 	return r.encode(after, r.factsChanged > after, func(x *run) bool { return x.version > after || x.connected })
 }
@@ -203,16 +204,16 @@ func (r *Register) Receive(data []byte) error {
 	return err
 }
 
-// A Disk is what a run finds in its data directory.
+// A Disk is what a process finds in its data directory.
 type Disk struct {
 	Notes    [][]byte // results of Save, the oldest first
 	Damaged  bool     // buckets could not be read in full
-	Outdated bool     // the last run may have gone on after its last note, or other runs may have followed it
+	Outdated bool     // the directory may be a backup: the node may have kept running after it was written
 }
 
-// Restore merges what earlier runs have saved.
+// Restore merges what earlier processes have saved.
 func (r *Register) Restore(d Disk) {
-	var last run // only the last run to write the disk matters: its predecessors were handled at its start
+	var last run // the last process that wrote the disk; it dealt with earlier ones when it started
 	for _, data := range d.Notes {
 		from, err := r.merge(data, maxDate)
 		d.Damaged = d.Damaged || err != nil
@@ -220,7 +221,8 @@ func (r *Register) Restore(d Disk) {
 			last = from
 		}
 	}
-	if last.Seen != 0 { // the date of saved buckets can be too late: it is at least the start of their latest period
+	// The timestamp of saved buckets can be too late, since it is never before the start of their latest period.
+	if last.Seen != 0 {
 		r.countedAt = min(r.countedAt, last.Seen)
 	}
 	x := r.runs[last.Boot]
@@ -230,7 +232,8 @@ func (r *Register) Restore(d Disk) {
 		r.self.Damaged = d.Damaged || d.Outdated
 	case d.Outdated:
 		x.mergeRecovery(recovery{BackupAt: last.Seen, BackupUptime: last.Uptime})
-		// A node without buckets is not Exposed even if it has no replicas, but what it has counted since the backup is.
+		// A node that had no buckets at the backup did not report unreplicated usage (Exposed). But if it had no
+		// replicas, all that it counted after the backup was unreplicated.
 		hadNoReplicas := last.Partitions > 0 && len(last.Replicas) == 0
 		x.Exposed = x.Exposed || hadNoReplicas
 	default:
@@ -241,8 +244,8 @@ func (r *Register) Restore(d Disk) {
 	}
 }
 
-// merge merges a message, except for facts that lie beyond a date. It returns the sender's record of itself, or the zero run if the
-// message has none.
+// merge merges an encoded message, but skips the facts that lie in the future as seen from the given time. It returns
+// the sender's record of itself, or the zero run if the message has none.
 func (r *Register) merge(data []byte, date int64) (from run, err error) {
 	var m message
 	if err := json.Unmarshal(data, &m); err != nil {
@@ -277,7 +280,9 @@ func (r *Register) addRun(x *run) {
 	r.trackPending(x)
 	r.touch(x)
 	hasUsage := x.Pending || x.Partitions > 0
-	if hasUsage && x.Began+maxStall < r.compactedAt { // it has counted usage in isolation, which compacted ledgers cannot merge exactly
+	// The process was counting usage, unknown to this node, when the usage counters were compacted. Its counts can no
+	// longer be merged exactly.
+	if hasUsage && x.Began+maxStall < r.compactedAt {
 		r.recordLoss(x.Began, x.Seen)
 	}
 }
@@ -294,7 +299,8 @@ func (r *Register) mergeRun(x, in *run) {
 	known, other := r.runs[x.Successor], r.runs[in.Successor]
 	hasEarlierSuccessor := known != nil && other != nil && other.Began < known.Began
 	if silence == 0 && hasEarlierSuccessor {
-		x.Successor, newStatus = in.Successor, true // a run that began with a backup did not know of those between
+		// Prefer the earlier successor. The later one started from a backup, and did not know of the processes in between.
+		x.Successor, newStatus = in.Successor, true
 	}
 	r.trackPending(x)
 	newRecovery := x.mergeRecovery(in.recovery)
@@ -305,7 +311,7 @@ func (r *Register) mergeRun(x, in *run) {
 	}
 }
 
-// Peers returns the boots of the other runs that are alive.
+// Peers returns the boot IDs of the other node processes that are alive.
 func (r *Register) Peers() (boots []uint64) {
 	for _, x := range r.runs {
 		if x != r.self && r.live(x) {
@@ -317,7 +323,8 @@ func (r *Register) Peers() (boots []uint64) {
 
 func (r *Register) hasPeers() bool { return len(r.Peers()) > 0 }
 
-// maxRuns bounds the register. The gaps of older runs stay as omissions, and their return no longer closes them.
+// maxRuns is the most node processes that the register remembers. The gaps of older ones become permanent losses, which
+// stay even if their usage turns up later.
 const maxRuns = 1024
 
 func (r *Register) prune() {

@@ -16,25 +16,25 @@ import (
 
 // Shared is the register of Redis mode. Buckets outlive the nodes there, so a failed node loses only the usage that it
 // had yet to write. It is a state-based CRDT too: Redis stores it, and nodes send it to each other while Redis is
-// unavailable. Its dates are by the clock of Redis.
+// unavailable. Its times are by the clock of Redis.
 type Shared struct {
-	register    *Register // has the omissions and acceptances
+	register    *Register // holds the recorded losses and the accepted gaps
 	runs        map[uint64]debtor
 	self        debtor
 	clockOffset int64                    // how far the clock of Redis is ahead of the machine's, in nanoseconds
 	began       time.Time                // by the machine's clock
-	recorded    map[bucket.Omission]bool // dropped usage that Update has already recorded, and must not record with new dates
+	recorded    map[bucket.Omission]bool // losses that Update has recorded, and must not record again with a new clock offset
 }
 
-// A debtor is the status of a run in Redis mode.
+// A debtor is the status of one node process in Redis mode. It says which billed usage the process has yet to write to Redis.
 type debtor struct {
 	Boot          uint64           `json:"b"`
 	ID            string           `json:"i"`
-	Serial        uint64           `json:"n"` // orders its statuses
+	Serial        uint64           `json:"n"` // increases with each status of the process
 	Began         int64            `json:"a"`
 	Seen          int64            `json:"t"`
-	Owed          map[string]int64 `json:"o,omitempty"` // by limit, the date of the oldest billed operation
-	BeganInOutage bool             `json:"u,omitempty"` // see BeginBlind
+	Owed          map[string]int64 `json:"o,omitempty"` // by limit, the time of the oldest unwritten billed operation
+	BeganInOutage bool             `json:"u,omitempty"` // Redis failed before the process had first written to it
 	Stopped       bool             `json:"s,omitempty"`
 }
 
@@ -46,15 +46,17 @@ type sharedMessage struct {
 }
 
 const (
-	// maxDebtors bounds the register. Runs that have ended stay until then, so that no earlier status of theirs comes back.
+	// maxDebtors is the most processes on record. Ended ones stay until it is reached, or a merge could revive their old statuses.
 	maxDebtors = 256
-	// refreshAfter is the age at which a status without debts is renewed. A gap that Succeed records starts at the last status.
+	// refreshAfter is how often a node without unwritten usage renews its status. That keeps the gap short which Succeed
+	// may record after a crash, since it starts at the last status.
 	refreshAfter = int64(time.Minute)
-	// clockSlack is how far the clock of Redis may differ from its estimate. Without it, dates would move with each round trip.
+	// clockSlack is how far the estimate of Redis's clock may be off before it is corrected. Without it, timestamps
+	// would shift with each round trip.
 	clockSlack = int64(250 * time.Millisecond)
 )
 
-// NewShared returns the register of a run that begins now. The run is on record from its first Update.
+// NewShared returns the register of a process that begins now. The process is on record from its first Update.
 func NewShared(id string, boot uint64, now func() time.Time) *Shared {
 	s := &Shared{runs: map[uint64]debtor{}, self: debtor{Boot: boot, ID: id}, began: now()}
 	s.register = New(id, boot, func() int64 { return now().UnixNano() + s.clockOffset }, func() time.Duration { return 0 })
@@ -69,8 +71,8 @@ func (s *Shared) SetClock(remote, sent, received time.Time) {
 	}
 }
 
-// Update takes the result of Node.Unbilled. It renews the status of this run if that is urgent or due, and reports whether the run
-// owes usage, or did so in its last status.
+// Update records the dropped and unwritten usage that Node.Unbilled has returned. It renews this process's status if
+// urgent is set or a renewal is due. It reports whether the process has unwritten usage, or had some in its last status.
 func (s *Shared) Update(unbilled []bucket.Omission, urgent bool) (owing bool) {
 	owed, recorded := map[string]int64{}, map[bucket.Omission]bool{}
 	for _, o := range unbilled {
@@ -96,10 +98,10 @@ func (s *Shared) Update(unbilled []bucket.Omission, urgent bool) (owing bool) {
 	return owing
 }
 
-// Stop makes the next urgent Update the final status of this run: what it owes then is lost.
+// Stop marks this process as exiting. Usage that is still unwritten at the next Update with urgent set counts as lost.
 func (s *Shared) Stop() { s.self.Stopped = true }
 
-// BeginBlind records that Redis has failed before this run has first written to it.
+// BeginBlind records that Redis has failed before this process has first written to it.
 func (s *Shared) BeginBlind() { s.self.BeganInOutage = true }
 
 // Succeed records a gap in all billed limits if this node's previous process may have died with unwritten usage: it left no final
@@ -124,7 +126,7 @@ func (s *Shared) Succeed(billed []string) {
 	}
 }
 
-// successor returns the next run of the same node, or the zero debtor.
+// successor returns the process that replaced x when its node restarted, or the zero debtor.
 func (s *Shared) successor(x debtor) (next debtor) {
 	for _, y := range s.runs {
 		follows := y.ID == x.ID && y.Boot != x.Boot && y.Began > x.Seen
@@ -161,7 +163,7 @@ func (s *Shared) byAge() []debtor {
 	return all
 }
 
-// Encode returns the register for other nodes. It leaves out runs without debts that were last seen long ago.
+// Encode returns the register for other nodes. It leaves out processes that were last seen long ago and had written all usage.
 func (s *Shared) Encode() []byte {
 	horizon := s.register.date() - returnTimeout
 	return s.encode(slices.DeleteFunc(s.byAge(), func(x debtor) bool { return len(x.Owed) == 0 && x.Seen < horizon }))
@@ -205,7 +207,7 @@ func (s *Shared) Amend(stored []byte) []byte {
 	return all
 }
 
-// debtOf returns the gap for what a run owes to a limit.
+// debtOf returns the gap for the usage of a limit that the process x has not written to Redis.
 func (s *Shared) debtOf(x debtor, limit string) gap {
 	g := gap{Interval: usage.Interval{Reason: usage.Lost, From: x.Owed[limit], Node: x.ID}, subject: fmt.Sprint("owed ", x.Boot, " ", x.Serial, " ", limit)}
 	g.ofRun = true
@@ -222,7 +224,7 @@ func (s *Shared) debtOf(x debtor, limit string) gap {
 	return g
 }
 
-// debts returns the gaps for what runs owe to a limit, or to any for "".
+// debts returns the gaps for a limit's usage that nodes have not written to Redis. The limit "" selects all limits.
 func (s *Shared) debts(limit string) (all []gap) {
 	for _, x := range s.runs {
 		for name := range x.Owed {
@@ -234,8 +236,8 @@ func (s *Shared) debts(limit string) (all []gap) {
 	return all
 }
 
-// Gaps returns what the reports of a limit may lack, or for "" only the debts of all limits. It leaves out pending
-// usage from after the local time owedBy.
+// Gaps returns what the reports of a limit may lack. For the limit "", it returns only the unwritten usage of all limits. It leaves
+// out usage that is still on its way to Redis and is newer than owedBy, a time by this machine's clock.
 func (s *Shared) Gaps(limit string, owedBy time.Time) []usage.Interval {
 	all := slices.DeleteFunc(s.debts(limit), func(g gap) bool {
 		return g.Reason == usage.Pending && g.From > owedBy.UnixNano()+s.clockOffset+clockSlack
@@ -243,7 +245,7 @@ func (s *Shared) Gaps(limit string, owedBy time.Time) []usage.Interval {
 	return s.register.show(append(all, s.register.omissionsOf(limit, nil)...))
 }
 
-// Runs reports whether a run is on record, and has not stopped. Those of earlier releases are never on record.
+// Runs reports whether the process with this boot ID is on record and has not stopped. Older releases are never on record.
 func (s *Shared) Runs(boot uint64) bool {
 	x, known := s.runs[boot]
 	return known && !x.Stopped
@@ -254,13 +256,13 @@ func (s *Shared) Accept(id, by, reason string) (usage.Interval, error) {
 	return s.register.acceptAmong(append(s.debts(""), s.register.everyGap()...), id, by, reason)
 }
 
-// Follow returns a book for the limits in force, which is stored with the register. Call it before any other method.
+// Follow creates the billing history for the limits that current returns. It is stored with the register. Call Follow first.
 func (s *Shared) Follow(current func() *limits.Set) *billing.Book {
 	s.register.Carry(billing.New(current, time.Now))
 	return s.register.book
 }
 
-// Poll brings the book up to date: see [billing.Book.Poll].
+// Poll updates the billing history, and records when quotas began and which periods they have deleted: see [billing.Book.Poll].
 func (s *Shared) Poll(joined bool) {
 	s.register.book.Poll(joined, func(name string, first, discarded int64) {
 		if !s.register.WasQuota(name) {
@@ -273,7 +275,7 @@ func (s *Shared) Poll(joined bool) {
 // EditGaps returns what a report may lack because of earlier definitions of its limit.
 func (s *Shared) EditGaps(scope usage.Scope) []usage.Interval { return s.register.editGaps(scope) }
 
-// CountedSince returns the date at which the records in Redis begin.
+// CountedSince returns the time at which the records in Redis begin.
 func (s *Shared) CountedSince() int64 {
 	if s.register.facts.Began == 0 {
 		return s.began.UnixNano() + s.clockOffset

@@ -6,38 +6,38 @@ import (
 	"github.com/tokenring/tokenring/node/usage"
 )
 
-// crashWindow is how much usage a crash may lose while reports stay complete (I17). It bounds the age of what a healthy node has yet
-// to replicate or save.
+// crashWindow is how many nanoseconds of the latest usage a crash may lose while reports still count as complete
+// (invariant I17). A healthy node replicates or saves its usage within that time.
 const crashWindow = int64(2 * time.Second)
 
-// evidence is what is known about a run that is not live. A date of 0 means none.
+// evidence is what is known about a node process that has ended or is unreachable. A timestamp of 0 means none.
 type evidence struct {
-	// What is known of how it ended.
-	lastSeen    int64 // date of its last status
-	wrongClock  bool  // its dates cannot be trusted
+	// How the process ended.
+	lastSeen    int64 // time of its last status
+	wrongClock  bool  // its times cannot be trusted
 	endObserved bool  // it announced its stop, or another node witnessed its crash
-	restarted   bool  // a later run of the same node exists
+	restarted   bool  // a later process of the same node exists
 
-	// Where its buckets have survived. A disk or a backup that is much older than the last status does not count.
-	stoppedCleanly  bool  // it handed all of them over, or a later run has read its final snapshot
-	replicated      bool  // other runs have them, except for the replication lag
-	diskUntil       int64 // a later run has read its disk, which has the usage up to this date, and shows that it ended then
+	// Where the process's buckets have survived. A disk or backup that is much older than its last status is ignored.
+	stoppedCleanly  bool  // it handed all buckets over, or its final snapshot was read after a restart
+	replicated      bool  // other nodes have its buckets, except for the replication lag
+	diskUntil       int64 // its disk was read after a restart, has the usage up to this time, and shows that it ended then
 	backupUntil     int64 // the same for an outdated disk, which does not show when it ended
 	oldUsageUnsaved bool  // usage from before the crashWindow may have reached neither its disk nor a replica
-	lateSince       int64 // date of the oldest such usage that was delivered to it just before its end
+	lateSince       int64 // time of the oldest such usage that was delivered to it just before its end
 
-	// The billed operations that it had yet to deliver to their owners.
-	owedSince int64 // date of the oldest
-	oldDebts  bool  // some of them are beyond the loss that a crash may cause
+	// The billed operations that the process had yet to deliver to their owners.
+	owedSince int64 // time of the oldest
+	oldDebts  bool  // some are older than the loss that a crash may cause (crashWindow)
 }
 
-// A verdict says what reports may lack of a run.
+// A verdict says which usage of an ended or unreachable process may be missing from reports.
 type verdict struct {
-	reason usage.Reason // "" if they lack nothing
-	from   int64        // date of the oldest usage that may be missing, or 0 if it may be of any age
+	reason usage.Reason // "" if nothing is missing
+	from   int64        // time of the oldest usage that may be missing, or 0 if it may be of any age
 }
 
-// judge decides whether a run leaves a gap. It is a pure function.
+// judge decides whether usage of an ended or unreachable process may be missing from reports. It is a pure function.
 func judge(e evidence) verdict {
 	v := judgeBuckets(e)
 	if v.reason != "" && e.lateSince != 0 {
@@ -58,7 +58,7 @@ func judge(e evidence) verdict {
 	return v
 }
 
-// judgeBuckets is the part of judge for the usage in the run's buckets. The strongest evidence comes first.
+// judgeBuckets is the part of judge for the usage in the process's buckets. The strongest evidence comes first.
 func judgeBuckets(e evidence) verdict {
 	recent := earliest(e.lastSeen, e.owedSince) - crashWindow
 	switch {
@@ -74,7 +74,7 @@ func judgeBuckets(e evidence) verdict {
 		return verdict{usage.Lost, 0}
 	case e.endObserved:
 		return verdict{usage.Crash, recent}
-	case e.restarted: // it may have gone on deciding in isolation, and its disk has not come back
+	case e.restarted: // nobody saw the process end and its disk was not recovered, so it may have counted more while cut off
 		return verdict{usage.Lost, recent}
 	}
 	return verdict{usage.Silent, recent}

@@ -5,16 +5,14 @@ import (
 	"time"
 )
 
-// This file records what this node sees of the end of other runs.
-//
-// A port that refuses connections does not prove a crash, since a firewall can refuse them while the node goes on deciding. But a
-// firewall does not close a connection gracefully. So a crash is witnessed if the machine has done that after the last status, and
-// then refuses connections.
+// This file detects the crashes of other nodes. A refused connection alone proves nothing, since a firewall can refuse it while the
+// node goes on deciding. But a firewall does not close a connection gracefully, as the kernel does for a dead process. So a crash is
+// recorded if a node's last heartbeat is followed by a graceful close, and its port refuses connections.
 
-// maxReordering is how much later than an event on one connection a status can arrive on another.
+// maxReordering is how long after the close of one connection a status that was sent earlier can still arrive on another.
 const maxReordering = int64(500 * time.Millisecond)
 
-// recordArrival records that a status has arrived on the stream of its run.
+// recordArrival records that a status has come directly from the process x, and estimates its send time and x's clock offset.
 func (r *Register) recordArrival(x *run, status moment) {
 	now := r.up()
 	if x.receivedAt == 0 || now-status.up < x.minTransit {
@@ -32,7 +30,7 @@ func (r *Register) recordArrival(x *run, status moment) {
 	x.received, x.clockOffset = status, r.date()-delay-status.date
 }
 
-// Disconnected records that the stream from a run has ended.
+// Disconnected records that the stream from a process has ended.
 func (r *Register) Disconnected(boot uint64) {
 	if x := r.runs[boot]; x != nil {
 		x.connected, x.disconnectedAt = false, r.up()
@@ -40,8 +38,8 @@ func (r *Register) Disconnected(boot uint64) {
 	}
 }
 
-// Closed records that the machine of a run has closed a connection gracefully. That counts only soon after a status, since the run may
-// have gone on deciding behind a broken link.
+// Closed records that a peer's machine has closed a connection gracefully. That is evidence of a crash only soon after a
+// heartbeat. After a longer silence, the peer may have gone on deciding behind a broken link.
 func (r *Register) Closed(boot uint64) {
 	if x := r.runs[boot]; x != nil && r.up()-x.receivedAt <= crashWindow {
 		x.closedAt = r.up()
@@ -49,14 +47,14 @@ func (r *Register) Closed(boot uint64) {
 	}
 }
 
-// Greeted records that a run has responded on a new connection. So the close of the previous one was no sign of a crash.
+// Greeted records that a process has responded on a new connection. So the close of the previous one was no sign of a crash.
 func (r *Register) Greeted(boot uint64) {
 	if x := r.runs[boot]; x != nil {
 		x.closedAt = 0
 	}
 }
 
-// Refused records that the port of a run refuses connections, or that another run responds there.
+// Refused records that the port of a process refuses connections, or that another process responds there.
 func (r *Register) Refused(boot uint64) {
 	if x := r.runs[boot]; x != nil && x.refusedAt == 0 {
 		x.refusedAt = r.up()
@@ -64,7 +62,7 @@ func (r *Register) Refused(boot uint64) {
 	}
 }
 
-// detectCrash records a crash, if this node has seen the last status, the close and the refusal in quick succession.
+// detectCrash marks x as crashed if its last heartbeat was soon followed by a closed connection and a refused one.
 func (r *Register) detectCrash(x *run) {
 	if x.CrashedAt != 0 || x.receivedAt == 0 || x.refusedAt == 0 || x.closedAt == 0 {
 		return
@@ -78,7 +76,7 @@ func (r *Register) detectCrash(x *run) {
 	}
 }
 
-// Expose records that a partition of a run was taken over without a complete replica.
+// Expose records that a partition of a process was taken over without a complete replica.
 func (r *Register) Expose(boot uint64) {
 	if x := r.runs[boot]; x != nil && !x.Exposed {
 		x.Exposed = true
@@ -86,8 +84,8 @@ func (r *Register) Expose(boot uint64) {
 	}
 }
 
-// TakeOver makes this node responsible for its replicas of the runs that had disconnected by the given monotonic time.
-// Its own status and disk cover that usage now, so its failure no longer affects the gaps of those runs.
+// TakeOver records that this node's own status and disk now cover the usage that it replicated for peers which had
+// disconnected by the given uptime. If this node fails later, the loss counts as its own gap, and not as theirs.
 func (r *Register) TakeOver(by time.Duration) {
 	for _, x := range r.runs {
 		at := slices.Index(x.Replicas, r.self.Boot)
