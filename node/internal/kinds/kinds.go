@@ -4,7 +4,7 @@ package kinds
 
 import "github.com/tokenring/tokenring/bucket"
 
-// A Kind is an index of Table. The numbers are released as node.Kind.
+// A Kind is the algorithm of a limit, and an index into Table. The values are public as node.Kind, so they must not change.
 type Kind uint8
 
 // The kinds of limits.
@@ -41,9 +41,9 @@ type Row struct {
 // A Debt says what becomes of usage that a failure policy has allowed, until the owner receives it.
 type Debt uint8
 
-// The fates of such usage.
+// The ways to treat usage that has yet to reach the owner.
 const (
-	Stays   Debt = iota // it is owed in full
+	Stays   Debt = iota // the owner gets all of it, however late
 	Drains              // it may shrink at the rate of refill
 	Expires             // it lapses after the limit's FillTime
 	NotOwed             // it is never sent to the owner
