@@ -7,10 +7,10 @@ import "time"
 // Clock is ready for use, by one goroutine at a time.
 type Clock struct{ read time.Time }
 
-// wallValidFor is how long a Clock derives the date from its last reading of the wall clock.
+// wallValidFor is how long a Clock extrapolates from its last reading of the wall clock, before it reads that again.
 const wallValidFor = time.Millisecond
 
-// Now returns the exact monotonic time. Its date follows a step of the wall clock within wallValidFor.
+// Now returns the current time. Its monotonic part is exact. Its wall clock part can miss a clock step for up to wallValidFor.
 func (c *Clock) Now() time.Time {
 	if elapsed := time.Since(c.read); elapsed < wallValidFor {
 		return c.read.Add(elapsed)
