@@ -6,7 +6,7 @@ import (
 	"github.com/tokenring/tokenring/node/internal/debts"
 )
 
-// A Share has a bucket for each limit and key. Its methods may be called concurrently.
+// A Share enforces this node's fraction of each limit, with a bucket for each limit and key. It is safe for concurrent use.
 type Share struct {
 	buckets *bucket.Store
 }
@@ -25,18 +25,19 @@ func (s *Share) Take(of *bucket.Take, among Division) bucket.Decision {
 	return s.buckets.Take(new(shareOf(of, among))).Decision
 }
 
-// shareOf returns a take for the share of its limit. A share can deny what the limit would allow, so it locks no key.
+// shareOf returns a copy of a take whose limit is divided by the number of nodes. It removes the lockout, since this
+// fraction can deny a client that is within the whole limit.
 func shareOf(of *bucket.Take, among Division) bucket.Take {
 	t := *of
 	t.Limit, t.Version = t.Limit.WithoutLockout().Share(among.Nodes), among.Version
-	t.Since = 0 // it is the date of the rule's version, which was just replaced
+	t.Since = 0 // Since says when the rule's version took effect, and that version was just replaced
 	// Drop keep_usage, since no report reads these buckets. That cannot fail: the billing day was validated before.
 	t.Limit, _ = t.Limit.WithBilling(bucket.Billing{AnchorDay: t.Limit.Billing().AnchorDay})
 	return t
 }
 
-// Reserve applies the takes of one check that waits, together: see [bucket.Store.TakeAll]. With overdraw, a cost above the
-// share's burst waits for a full burst, and leaves the rest as a debt for the next callers to wait for.
+// Reserve applies the takes of a multi-limit check with MaxWait, all or none: see [bucket.Store.TakeAll]. With overdraw, a cost
+// above the share's burst waits only for a full bucket. The rest overdraws the bucket, so later callers wait longer.
 func (s *Share) Reserve(of []*bucket.Take, among Division, overdraw bool) []bucket.Outcome {
 	takes, outs := make([]bucket.Take, len(of)), make([]bucket.Outcome, len(of))
 	for i := range of {
@@ -62,8 +63,8 @@ func (s *Share) Paused(t *bucket.Take, among Division) bool {
 	return s.Take(&peek, among).Paused
 }
 
-// Fits reports whether a take stays within this node's share of the tokens that a shared store has left. A key with one token
-// would otherwise get its whole limit again.
+// Fits reports whether a take stays within this node's share of the tokens left in a Redis that refuses writes. Without
+// this test, a key with one token left there would get its whole limit again from the nodes' local buckets.
 func (s *Share) Fits(t *bucket.Take, among Division, left int64) bool {
 	if !t.Asks() || t.Charge {
 		return true
@@ -79,8 +80,8 @@ func (s *Share) Fits(t *bucket.Take, among Division, left int64) bool {
 	return float64(share.Burst-share.Remaining)*float64(max(among.Nodes, 1)) <= max(spare, 0)
 }
 
-// Paid updates the share once a debt has been delivered. It refunds tokens that Redis had refused to write, or Fits
-// would count them twice. It also ends a delivered pause, since the share would not learn of an unlock.
+// Paid updates the local bucket once a queued operation has reached its owner. It refunds tokens that Redis had refused to write, or
+// Fits would count them both here and in Redis. It also ends a pause here, since a later unlock reaches only the owner.
 func (s *Share) Paid(d debts.Debt, among Division) {
 	if d.Pause > 0 {
 		d.Pause, d.Cost = 0, bucket.Unlock
