@@ -12,14 +12,14 @@ import "math/bits"
 type Level struct {
 	Before, Used int64 // usage before and after the operation
 	Quota        int64
-	Denied       bool // for lack of quota, which counts as 100 %
+	Denied       bool // the operation was denied for lack of quota, which counts as reaching 100 %
 }
 
-// A Mark says what was reported last in a period. The zero Mark says that nothing was.
+// A Mark records the last usage threshold that was reported for a key in a period. The zero Mark says that none was.
 type Mark struct {
 	percent int   // the highest threshold
 	quota   int64 // the key's quota at that time, capped at mostQuota
-	denied  bool  // reached by a denial and not by usage, so smaller checks that are still allowed must not lower the mark
+	denied  bool  // a denial has reached the threshold, not the usage, so smaller checks that are allowed must not lower it
 }
 
 // A Mark is stored as quota, denied and percent, from the high bits to the low ones.
@@ -43,12 +43,12 @@ func (m Mark) Value() int64 {
 	return value
 }
 
-// Next returns the thresholds that are due at a level, and the mark that follows. The thresholds are percentages in ascending
-// order. The mark falls with the level, so that a key can reach a threshold again after a refund, a reset, a grant or an upgrade.
+// Next returns the thresholds to report for the usage l, and the mark to store. all has the thresholds in percent, ascending. The
+// mark falls with the usage, so that a key can reach a threshold again after a refund, a reset, a grant or an upgrade.
 func (m Mark) Next(all []int, l Level) (due []int, next Mark) {
 	quota, reported := min(l.Quota, mostQuota), m.percent
 	raised := quota > m.quota
-	wasReset := m.denied && l.Before == 0                             // the reset itself may not have updated the mark
+	wasReset := m.denied && l.Before == 0                             // a reset clears the usage, but may not have updated the mark
 	if wasReset || raised && !Reaches(l.Before, l.Quota, m.percent) { // thresholds above the usage before this operation can fire again
 		reported = min(reported, highest(all, l.Before, l.Quota))
 	}
@@ -58,7 +58,7 @@ func (m Mark) Next(all []int, l Level) (due []int, next Mark) {
 		next.percent, next.denied = full, true
 	}
 	due = between(all, reported, next.percent)
-	// The mark may be a threshold that only other nodes have, while a new limits file is deployed.
+	// Test m.percent itself, which may be missing from all: during the rollout of a limits file, other nodes have other thresholds.
 	holds := stillDenied || Reaches(l.Used, l.Quota, m.percent)
 	switch {
 	case len(due) == 0 && holds:
@@ -69,7 +69,8 @@ func (m Mark) Next(all []int, l Level) (due []int, next Mark) {
 	return due, next
 }
 
-// Crossed returns the thresholds that one operation has stepped across. That is all that can be known without a mark.
+// Crossed returns the thresholds between the usage before and after one operation. It serves buckets that keep no record
+// of what was reported.
 func Crossed(all []int, l Level) []int {
 	return between(all, highest(all, l.Before, l.Quota), highest(all, l.Used, l.Quota))
 }
