@@ -10,10 +10,11 @@ import (
 	"github.com/tokenring/tokenring/node/limits"
 )
 
-// This file selects the keys that are near their quota. The node that serves the page does that, not the owners: so Redis and owners
-// of an older release need nothing for it, and a grant or an expired override counts without a further check of its key.
+// This file selects the keys that are near their quota. The node that serves the page filters them, not the owners. So
+// the filter also works with Redis and older owners, and uses a key's current quota even if a grant or an expired
+// override has changed it since the key's last check.
 
-// mostAbove is the highest Query.Above, as for notify_at.
+// mostAbove is the highest percentage for Query.Above. A limit's notify_at has the same maximum.
 const mostAbove = 500
 
 var errAbove = fmt.Errorf("above: expected a whole percentage from 0 to %d, such as 80", mostAbove)

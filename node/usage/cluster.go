@@ -14,14 +14,14 @@ import (
 
 // These timeouts keep a page well within the 10 s for which the CLI waits.
 const (
-	fillTime    = time.Second     // after this, a page begins no further batch
-	patience    = 4 * time.Second // for partitions that are frozen, moving or without an owner; covers a failover
+	fillTime    = time.Second     // after this time, a page requests no further partitions
+	patience    = 4 * time.Second // how long unavailable partitions are retried; long enough for a failover
 	callTimeout = 2 * time.Second
 )
 
 const (
 	firstBatch  = 16 // partitions in the first batch, when their size is still unknown
-	mostGivenUp = 32 // bound for the entries of cursor.GivenUp
+	mostGivenUp = 32 // the most timed-out owners that a cursor remembers
 )
 
 // Routes says which node owns a partition.
@@ -45,11 +45,11 @@ type ClusterConfig struct {
 	ID         string
 	Boot       uint64
 	Partitions int
-	Reader     *Reader // of this node
+	Reader     *Reader // reads the partitions that this node owns
 	Routes     Routes
 	Peers      Peers
 	PageBytes  int    // 0 for MaxPageBytes
-	Placer     Placer // buckets outside the partition that it names are not listed; if it is nil, all are
+	Placer     Placer // used to skip buckets that are not in their key's current partition; nil skips none
 }
 
 // A Placer knows the partition that a key has under a limit.
@@ -87,7 +87,7 @@ func (s *cluster) read(ctx context.Context, f Filter, c *cursor) (p Page, more b
 		}
 		first := c.Partition
 		b.addTo(&p, &left)
-		// Aim at three quarters of a page, since what does not fit is read again.
+		// Size the next batch to fill three quarters of a page, since rows that do not fit have to be read again.
 		done := max(c.Partition-first, 1)
 		c.Batch = max(min(done*(s.PageBytes*3/4)/max(b.bytes-left, 1), 16*done, s.Partitions), 1)
 	}
@@ -110,7 +110,7 @@ type slot struct {
 	owner   uint64 // boot ID of the node that was called last
 	silent  bool   // that node has not responded
 	settled bool   // no further attempt is made
-	gaps    []Gap  // of the last attempt; each stands for this partition alone
+	gaps    []Gap  // what the last attempt could not read of this partition
 }
 
 // fetch requests the partitions from their current owners, and retries until all are done or patience has passed.
@@ -135,7 +135,7 @@ func (b *batch) fetch(ctx context.Context) error {
 	}
 }
 
-// open returns the positions of the slots that are not settled, by their owners.
+// open returns the indexes in b.slots of the partitions that still have to be read, grouped by their current owner.
 func (b *batch) open() map[uint64][]int {
 	open := map[uint64][]int{}
 	for i := range b.slots {
@@ -147,7 +147,8 @@ func (b *batch) open() map[uint64][]int {
 	return open
 }
 
-// ask makes one attempt for the slots of an owner. It writes no other slots.
+// ask requests the partitions at the indexes open from their owner, once. It writes only those elements of b.slots, so
+// calls for different owners can run concurrently.
 func (b *batch) ask(ctx context.Context, owner uint64, open []int) {
 	// Each owner may send twice its share of the page, which allows for uneven partitions and still bounds the total.
 	req := Request{Filter: b.filter, Since: b.cursor.Window.Since, Bytes: min(b.bytes, b.bytes/len(b.slots)*2*len(open)+1)}
@@ -243,7 +244,7 @@ func (b *batch) addTo(p *Page, left *int) {
 			c.After = []byte(rows[len(rows)-1].Key)
 		}
 		if s.Cut || len(rows) < len(s.Rows) {
-			return // its gaps are reported with the rest of the partition
+			return // the partition is unfinished; its gaps are reported with its last rows
 		}
 		for _, g := range s.gaps {
 			p.Gaps = AddGap(p.Gaps, g)

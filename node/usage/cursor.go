@@ -14,8 +14,8 @@ type cursor struct {
 	Incomplete bool   `json:"i,omitempty"` // an earlier page had a gap
 	Due        int64  `json:"d,omitempty"` // when the next page may be read, in Unix nanoseconds
 
-	// ColocateWith is that field of the limit when the export began. All pages use it, so that no key is listed twice
-	// if it is edited meanwhile.
+	// ColocateWith is the limit's colocate_with when the export began. All pages use this value, so that an edit during
+	// the export cannot list a key twice.
 	ColocateWith string `json:"c,omitempty"`
 	Moved        bool   `json:"m,omitempty"` // rows were left out, since they are from before an edit of colocate_with
 

@@ -13,27 +13,28 @@ type Interval struct {
 	Reason     Reason
 	From, To   int64  // Unix nanoseconds; To is 0 if it has not ended
 	Node       string // id of the node concerned, or ""
-	Partitions int    // how many are concerned; a GapSource leaves it 0 for all
+	Partitions int    // number of affected partitions; a GapSource leaves it 0 to mean all
 
-	ID       string     // by which an operator can accept it; "" for a crash, and for a failure of the export itself
+	ID       string     // the id by which an operator accepts the loss; "" for a crash or a failure of the export itself
 	Accepted Acceptance // zero unless an operator has accepted it
 }
 
 // An Acceptance says that an operator has accepted the loss in an Interval.
 type Acceptance struct {
 	At     int64  // Unix nanoseconds
-	By     string // name of the token, or ""
+	By     string // name of the operator's access token, or ""
 	Reason string
 }
 
 // spoils reports whether the interval makes a report incomplete.
 func (in *Interval) spoils() bool { return in.Reason != Crash && in.Accepted.At == 0 }
 
-// A Scope names an export to a GapSource.
+// A Scope tells a GapSource which limit and period an export covers.
 type Scope struct {
 	Limit string
-	Ended int64 // of an export of the previous period: its end by the limit's own billing day, in Unix nanoseconds
-	// Before is the same by the latest billing day. A node whose clock is not yet there would list an earlier period.
+	Ended int64 // when the previous period ended by the limit's own billing day, in Unix nanoseconds; 0 for the current period
+	// Before is like Ended, but by the latest billing day that a key can have. A node whose clock has not reached it
+	// would list an earlier period.
 	Before int64
 	Await  bool // set for the first page: wait briefly for fresh statuses of peers, and for undelivered usage
 }
@@ -41,15 +42,16 @@ type Scope struct {
 // A GapSource returns what an export may lack. It may include intervals of other periods.
 type GapSource func(context.Context, Scope) []Interval
 
-// addIntervals adds the intervals that overlap the page's periods. It then gives each Gap an Interval, and each
-// Interval that makes the report incomplete a Gap.
+// addIntervals adds the intervals that overlap the page's periods. It then makes p.Gaps (why usage is missing) and
+// p.Intervals (when) agree: each Gap gets an Interval, and each Interval that makes the report incomplete gets a Gap.
 func (p *Page) addIntervals(all []Interval, w window, now int64, explain explainer) {
-	// Owners report Lost and Evicted without exact dates. Prefer the intervals of the GapSource, which lacks them only
-	// for nodes of older releases.
+	// Owners report Lost and Evicted without exact times. Drop those gaps if the GapSource has intervals for them, which
+	// it lacks only for nodes of older releases.
 	p.Gaps = slices.DeleteFunc(p.Gaps, func(g Gap) bool {
 		isKnown := slices.ContainsFunc(all, func(in Interval) bool { return in.Reason == g.Reason && in.ID != "" })
 		isOpen := slices.ContainsFunc(all, func(in Interval) bool { return in.Reason == g.Reason && in.spoils() && w.overlaps(in) })
-		return isKnown && (g.Reason == Lost || g.Reason == Evicted && !isOpen) // only the owner says which node has evicted
+		// Keep the owner's gap for an eviction that still affects the report, since only that gap names the node.
+		return isKnown && (g.Reason == Lost || g.Reason == Evicted && !isOpen)
 	})
 	for _, in := range all {
 		if w.overlaps(in) {
@@ -77,23 +79,23 @@ func (w window) overlaps(in Interval) bool {
 	return !endedBefore && !beganAfter
 }
 
-// clip returns an interval as a report lists it.
+// clip prepares an interval for a report: it cuts off the time before the exported periods, and turns 0 partitions into all.
 func (w window) clip(in Interval) Interval {
 	in.From, in.Partitions = max(in.From, w.Earliest), cmp.Or(in.Partitions, ring.Partitions)
 	return in
 }
 
-// An explanation says what is in doubt in a gap, and what would close it.
+// An explanation has two texts for operators: what has happened to the usage in a gap, and how to close the gap.
 type explanation struct{ doubt, remedy string }
 
-// An explainer returns the explanation of a gap, which depends on where the buckets are.
+// An explainer returns the texts that explain a gap to operators. They differ between Redis mode and a cluster.
 type explainer func(Interval) explanation
 
-// mayStillRun is the remedy for the gap of a node whose end is not known.
+// mayStillRun is the advice to operators for an unreachable node that is not known to have stopped.
 const mayStillRun = "The node may still be running behind a network fault, so compare with tokenring gaps on another node. " +
 	"Reconnect it, or start it again with its latest --data. If it is gone for good, make sure that it has stopped, and accept the gap."
 
-// lostAndSilent replaces the explanation of Lost while the node's end is not known.
+// lostAndSilent explains a gap with the reason Lost if its node is unreachable, but not known to have stopped.
 var lostAndSilent = explanation{"may be missing, since the node became unreachable and its replicas are incomplete or unreachable too", mayStillRun}
 
 var explanations = map[Reason]explanation{

@@ -10,7 +10,7 @@ import (
 	"github.com/tokenring/tokenring/node"
 )
 
-// ErrLost says that a listing lacks only keys of which a failure has left no replica. They return if their node does.
+// ErrLost says that a listing is complete except for keys that only a failed node has. They reappear if that node returns.
 var ErrLost = errors.New("a failed node has keys that no other node has, and they reappear when that node returns")
 
 // Keys passes the selected keys of a limit of any kind to visit, page by page, until that returns an error. A key may come twice.
@@ -31,7 +31,7 @@ func (l *Lister) Keys(ctx context.Context, limit string, only bucket.Selection, 
 		}
 		for _, g := range p.Gaps {
 			switch g.Reason {
-			case Evicted, NotKept: // such keys are gone
+			case Evicted, NotKept: // these keys no longer exist, so the listing misses nothing
 			case Lost:
 				missed = cmp.Or(missed, ErrLost)
 			default:

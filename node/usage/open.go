@@ -107,7 +107,8 @@ func (l *Lister) openGaps(ctx context.Context, await, onlyBilled bool) []OpenGap
 	return all
 }
 
-// unreadAmong returns the gap for a record of gaps that could not be read, if there is one. Without it, the list would look empty.
+// unreadAmong returns the interval, if any, which says that the record of gaps itself could not be read. Without it, an
+// operator would conclude that there are no gaps.
 func unreadAmong(all []Interval) []Interval {
 	at := slices.IndexFunc(all, func(in Interval) bool { return in.Reason == Unreachable })
 	if at < 0 {
@@ -163,7 +164,8 @@ func (l *Lister) Accept(ctx context.Context, id, by, reason string) (Interval, e
 		return Interval{}, errors.New("reason: expected one line of UTF-8 without control characters")
 	case l.config.Accept == nil:
 		return Interval{}, ErrNoGap
-	case id == string(Unreachable), strings.HasPrefix(id, unheardPrefix): // openGaps lists these only with await
+	case id == string(Unreachable), strings.HasPrefix(id, unheardPrefix):
+		// These gaps cannot be accepted. They are recognized by id, since the call of openGaps below does not list them.
 		return Interval{}, ErrNotFinal
 	}
 	open := l.openGaps(ctx, false, false) // include quotas without keep_usage, whose reports list gaps too
@@ -174,13 +176,13 @@ func (l *Lister) Accept(ctx context.Context, id, by, reason string) (Interval, e
 	in, err := l.config.Accept(ctx, id, Acceptance{By: by, Reason: reason})
 	if at >= 0 {
 		in.From, in.Partitions = open[at].From, open[at].Partitions
-	} else if err == nil { // it was accepted before
+	} else if err == nil { // the gap exists but is not open, as when it was accepted before
 		in = l.index().widest(l.config.Now()).clip(in)
 	}
 	return in, err
 }
 
-// widest returns the window that reaches back furthest.
+// widest returns the time bounds of the report that reaches back furthest, among all quotas.
 func (x *quotaIndex) widest(now time.Time) (widest window) {
 	for name := range x.quotas {
 		for _, w := range x.windows(name, now) {

@@ -24,11 +24,11 @@ type Request struct {
 	Filter
 	Since      int64  // Unix nanoseconds; earlier losses do not concern the export
 	Partitions []int  // ascending
-	After      string // in the first partition, only greater keys count
+	After      string // in the first partition, only keys that sort after this one are listed
 	Bytes      int    // the response ends with the row that reaches this size
 }
 
-// A Response has a Part for each requested partition, in order, up to the first that is Cut.
+// A Response has a Part for each requested partition, in order. It ends early with a Part that the size limit has cut off.
 type Response struct {
 	Parts         []Part
 	BelowMinNodes bool
@@ -80,7 +80,7 @@ func (r *Reader) Read(req Request) (Response, error) {
 	resp := Response{BelowMinNodes: r.config.BelowMinNodes(), Evicted: buckets.HasEvicted(req.UsageQuery, req.Since)}
 	resp.Lost = r.config.LostSince != nil && r.config.LostSince(time.Unix(0, req.Since))
 	left, after := min(req.Bytes, MaxPageBytes), req.After
-	all := make([]bucket.KeyUsage, 0, 512) // of one partition; enough for two million keys in all
+	all := make([]bucket.KeyUsage, 0, 512) // reused for each partition; large enough for two million keys over all partitions
 	for _, partition := range req.Partitions {
 		if partition < 0 || partition >= buckets.Shards() {
 			return Response{}, fmt.Errorf("partition %d: expected one below %d", partition, buckets.Shards())

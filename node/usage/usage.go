@@ -39,7 +39,7 @@ type Page struct {
 	Next      string     // cursor of the next page, or "" after the last
 	Gaps      []Gap      // why this page or an earlier one is incomplete
 	Intervals []Interval // times for which checks may be missing; even a complete export can have some
-	Caveat    string     // what the source cannot know, or ""
+	Caveat    string     // a note for the reader on losses that the source cannot detect, or ""
 	Progress  float64    // the part of the export that is done; 0 if unknown, and on the last page
 	// CountedSince is when the records of the cluster begin, or 0 if that is unknown. Begin is when the earliest of the exported
 	// periods began. Both are in Unix nanoseconds.
@@ -48,7 +48,7 @@ type Page struct {
 
 // A Source reads the rows of an export: see [NewCluster] and [NewShared].
 type Source interface {
-	// read returns the page at a cursor without Next, moves the cursor behind it, and reports whether more follows.
+	// read returns the page at c, advances c past it, and reports whether more pages follow. It does not set Page.Next.
 	read(ctx context.Context, f Filter, c *cursor) (p Page, more bool, err error)
 }
 
@@ -66,8 +66,8 @@ func (f *Filter) hides(row bucket.KeyUsage) bool {
 
 // Config says what a Lister reads.
 type Config struct {
-	Limits func() *limits.Set // those in force
-	Now    func() time.Time   // by the clock of the buckets
+	Limits func() *limits.Set // returns the current limits
+	Now    func() time.Time   // returns the time by the clock that the buckets use
 	Source Source
 	Gaps   GapSource // may be nil
 	// Accept records the acceptance of a gap with the current time, and returns the gap. It may be nil.
@@ -77,18 +77,18 @@ type Config struct {
 	Edits        Edits // may be nil
 }
 
-// Edits knows what edits of limits have done to their usage.
+// Edits tracks the usage that is lost or endangered because the definition of a limit has changed.
 type Edits interface {
 	// AtRisk returns the gaps for billed usage that the limits in force do not keep.
 	AtRisk() []OpenGap
-	// FoundStrays records a gap for buckets of a limit that an edit has left behind.
+	// FoundStrays records a gap for buckets that checks no longer reach, since the limit's secret or colocate_with was edited.
 	FoundStrays(limit string)
 }
 
 // A Lister serves the pages of exports. It may be used concurrently.
 type Lister struct {
 	config Config
-	quotas atomic.Pointer[quotaIndex] // of the latest limits; nil before the first call of OpenGaps
+	quotas atomic.Pointer[quotaIndex] // a cache for the latest limits; nil before the first call of OpenGaps
 }
 
 // NewLister returns a Lister.
@@ -113,7 +113,8 @@ func (l *Lister) Page(ctx context.Context, q Query) (Page, error) {
 	if err := l.awaitTurn(ctx, &c); err != nil {
 		return Page{}, err
 	}
-	// Read the gaps before the rows as well as after them, since usage that closes one may arrive after its partition was read.
+	// Read the gaps both before and after the rows. Missing usage may arrive just after its partition was read: the gap
+	// is then closed, but the rows still lack that usage.
 	scope := Scope{Limit: q.Limit, Ended: c.Window.Ended, Before: c.Window.Before, Await: q.Cursor == ""}
 	intervals := l.gaps(ctx, scope)
 	p, more, err := l.read(ctx, set, f, q, &c)
@@ -129,7 +130,8 @@ func (l *Lister) Page(ctx context.Context, q Query) (Page, error) {
 	if c.Moved {
 		p.Gaps = AddGap(p.Gaps, moved())
 	}
-	// Report buckets that an edit has left behind as an Interval, since that has an id by which an operator can accept it.
+	// An edit of secret or colocate_with strands the old buckets. Report that as an Interval instead of a Gap, since
+	// only an Interval has an id by which an operator can accept the loss.
 	isEdit := func(in Interval) bool { return in.Reason == NotKept && in.ID != "" && c.Window.overlaps(in) }
 	if slices.ContainsFunc(p.Gaps, isStray) && !slices.ContainsFunc(intervals, isEdit) && l.config.Edits != nil {
 		l.config.Edits.FoundStrays(q.Limit)
@@ -153,12 +155,12 @@ func (l *Lister) Page(ctx context.Context, q Query) (Page, error) {
 	}
 	p.Progress = 0
 	if q.Cursor == "" {
-		slices.SortFunc(p.Rows, byKey) // for people, who read short reports
+		slices.SortFunc(p.Rows, byKey) // a report of a single page is likely to be read by a person
 	}
 	return p, nil
 }
 
-// union adds later intervals to earlier ones. A gap of an edit that has merely grown is listed once.
+// union merges two lists of intervals without duplicates. A NotKept interval whose end has only moved on replaces its old version.
 func union(earlier, later []Interval) []Interval {
 	for _, in := range later {
 		earlier = slices.DeleteFunc(earlier, func(old Interval) bool {
@@ -219,15 +221,16 @@ func (l *Lister) gaps(ctx context.Context, s Scope) []Interval {
 	if l.config.Gaps == nil {
 		return nil
 	}
-	// Pending usage matters only at the start of an export. What becomes pending later is newer, or was part of another gap.
+	// Undelivered (Pending) usage matters only at the start of an export, when Await is set. Usage that becomes pending
+	// later is newer than the export, or was already reported in another gap.
 	return slices.DeleteFunc(l.config.Gaps(ctx, s), func(in Interval) bool { return in.Reason == Pending && !s.Await })
 }
 
-// An export takes at least rowTime for each row, 7 s for a million, which leaves CPU time for checks. One that is slower by
-// itself never waits.
+// Exports are throttled to one row per rowTime (7 s for a million), to leave CPU time for checks. An export that is
+// already slower never waits.
 const (
 	rowTime      = 7 * time.Microsecond
-	longestPause = 50 * time.Millisecond // in case the clock of the node that served the last page is ahead
+	longestPause = 50 * time.Millisecond // caps the wait between pages, in case the previous page's node has a clock that is ahead
 )
 
 func pause(ctx context.Context, d time.Duration) error {
@@ -242,7 +245,7 @@ func pause(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// open returns the cursor of a query. That of a first page may come with gaps.
+// open decodes the cursor of a query, or creates one for the first page. Then it also returns a gap if the period is no longer kept.
 func (l *Lister) open(set *limits.Set, f Filter, q Query) (cursor, []Gap, error) {
 	if q.Cursor != "" && (!f.Previous || f.Keep > 0) {
 		c, err := decodeCursor(q)
@@ -260,7 +263,7 @@ func (l *Lister) open(set *limits.Set, f Filter, q Query) (cursor, []Gap, error)
 	w, kept := windowOf(quotas, f.UsageQuery, l.config.Now())
 	c := cursor{Window: w, ColocateWith: set.ColocateWith(f.Name)}
 	if !kept {
-		c.Window.Ended = 0 // no gap is listed for the discarded period, since accepting it would not help
+		c.Window.Ended = 0 // the period has expired, so offer no Interval to accept: that would not make the report complete
 		return c, []Gap{notKept()}, nil
 	}
 	return c, nil, nil

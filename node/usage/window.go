@@ -13,16 +13,16 @@ import (
 // A window has the times that an export depends on, in Unix nanoseconds. Keys can have different periods, by overrides and
 // billing days, so these are bounds for all keys.
 type window struct {
-	Start int64 `json:"s"` // of the export
+	Start int64 `json:"s"` // when the export began
 	Since int64 `json:"b"` // no exported period began earlier
 	Until int64 `json:"e"` // the first time at which any key's period ends, or its previous one expires
 
-	Earliest int64 `json:"f,omitempty"` // is Since, but allows for a month that a new billing day has lengthened
-	Before   int64 `json:"l,omitempty"` // no previous period ended later
-	Ended    int64 `json:"o,omitempty"` // see Scope
+	Earliest int64 `json:"f,omitempty"` // like Since, but allows for a period that a new billing day has lengthened
+	Before   int64 `json:"l,omitempty"` // when exporting the previous period: its latest end for any key
+	Ended    int64 `json:"o,omitempty"` // when exporting the previous period: its end by the limit's own billing day
 }
 
-// quotasOf returns a quota for each period that keys of a limit can have.
+// quotasOf returns the variants of a limit's quota, by overrides and billing days, so that they cover the periods of all keys.
 func quotasOf(set *limits.Set, name string) (quotas []bucket.Limit) {
 	seen := map[bucket.Limit]bool{}
 	add := func(l bucket.Limit) {
@@ -57,8 +57,8 @@ func PeriodEnds(set *limits.Set, name string, from, to time.Time) bool {
 	})
 }
 
-// windowOf returns the window of an export that starts now. It reports false if the first quota, which is the limit's
-// own, no longer has the requested period.
+// windowOf returns the time bounds of an export that starts now. kept is false if q asks for the previous period, and
+// keep_usage has passed for it. quotas[0], the limit's own quota, decides that.
 func windowOf(quotas []bucket.Limit, q bucket.UsageQuery, now time.Time) (w window, kept bool) {
 	w = window{Start: now.UnixNano(), Since: math.MaxInt64, Until: math.MaxInt64}
 	for _, l := range quotas {
@@ -79,12 +79,12 @@ func windowOf(quotas []bucket.Limit, q bucket.UsageQuery, now time.Time) (w wind
 	return w, !q.Previous || w.Start-w.Ended < int64(q.Keep)
 }
 
-// isOver reports whether a page that was read by now may be of other periods than the first. Its rows show that too, in case
-// the clock of their owner is ahead. Edited is the limit's Rule.Since.
+// isOver reports whether a period has ended or expired since the export began, so that its pages may mix periods. It also checks the
+// periods of the rows, in case their owner's clock is ahead. edited is when the limit last changed (Rule.Since).
 func (w window) isOver(now time.Time, previous bool, rows []bucket.KeyUsage, edited int64) bool {
 	const (
-		zoneShift = 24 * time.Hour // by which an edit of the time zone moves a period, at most
-		clockSkew = time.Minute    // between nodes, which correct their clocks
+		zoneShift = 24 * time.Hour // the most by which an edit of the time zone moves a period
+		clockSkew = time.Minute    // the most by which the corrected clocks of two nodes differ
 	)
 	rezoned := now.Sub(time.Unix(0, edited)) < zoneShift
 	return now.UnixNano() >= w.Until || slices.ContainsFunc(rows, func(r bucket.KeyUsage) bool {
