@@ -83,7 +83,7 @@ test-deps: ## Installs Redis, gateways, Prometheus, Redis clients and web framew
 # With RACE=1, the short simulation is left out: make test-long begins with the same seeds.
 .PHONY: test
 test: ## Runs the tests without the long ones, and counts those that lack a program: three minutes
-	@TEST_JSON=-json $(PARTS) $(if $(RACE),test-race test-norace,test-unit test-simulation) test-system
+	@TEST_JSON=-json $(PARTS) $(if $(RACE),test-race,test-unit test-simulation) test-system
 
 .PHONY: test-long
 test-long: ## Runs the long system tests and the long simulation: 20 minutes
@@ -93,17 +93,12 @@ test-long: ## Runs the long system tests and the long simulation: 20 minutes
 test-all: ## Runs make test RACE=1, which has the unit tests in full and with the race detector, and make test-long
 	@$(MAKE) --no-print-directory --keep-going test test-long RACE=1
 
-.PHONY: test-unit test-race test-norace test-system test-system-long test-simulation test-simulation-long test-simulation-race
+.PHONY: test-unit test-race test-system test-system-long test-simulation test-simulation-long test-simulation-race
 test-unit:
 	@go test -vet=off $(TEST_JSON) $(CACHED) -short -p 3 -parallel 4 $(UNIT)
 
 test-race:
 	@go run ./test/internal/race $(TEST_JSON) $(CACHED) -p 3 $(UNIT)
-
-# The race detector distorts allocations, so the packages that measure them also run without it.
-ALLOCATING = $(shell go list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' $(UNIT) | awk '/support\/alloc/ {print $$1}')
-test-norace:
-	@go test -vet=off $(TEST_JSON) $(CACHED) -p 1 $(ALLOCATING)
 
 test-system: test-binary
 	@$(SIDE_BY_SIDE) $(ARGS) $(SYSTEM)

@@ -7,13 +7,15 @@ import (
 	"testing"
 )
 
+// SkipMessage is how test/internal/race recognises the tests that it has to run again.
+const SkipMessage = "runs without the race detector"
+
 // SkipUnderRace skips a test under the race detector: one whose allocations or timing the detector distorts, or a long
-// computation in one goroutine, which it would only slow down. CI also runs the packages that import this one
-// without the detector.
+// computation in one goroutine, which it would only slow down. `make test RACE=1` then runs it without the detector.
 func SkipUnderRace(tb testing.TB) {
 	tb.Helper()
 	if raceDetector {
-		tb.Skip("runs without the race detector")
+		tb.Skip(SkipMessage)
 	}
 }
 
