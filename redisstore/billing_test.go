@@ -153,7 +153,7 @@ func TestPlainLimitsGetNoBillingFields(t *testing.T) {
 //go:embed testdata/take-e8f5857.lua
 var releasedSource string
 
-// takeAsReleased sends a take to the script of release e8f5857, and returns how many tokens remain.
+// takeAsReleased sends a take to the script of release v0.2.0, and returns how many tokens remain.
 func takeAsReleased(t *testing.T, clock *testClock, take bucket.Take) int64 {
 	t.Helper()
 	args, err := clock.store.scriptArgs(&take, clock.now)
@@ -226,7 +226,7 @@ func TestPeriodThatTheReleasedScriptHasEdited(t *testing.T) {
 	expectRow(t, s, bucket.UsageQuery{Name: "api"}, 30, date(1, 1), date(2, 1))
 }
 
-// Release e8f5857 does not record the time of a take, so a bucket that was reset keeps the time that says "no take".
+// Release v0.2.0 does not record the time of a take, so a bucket that was reset keeps the time that says "no take".
 func TestUsageOfAnOlderNodeAfterAReset(t *testing.T) {
 	s, clock := newStoreWithClock(t, redistest.Start(t))
 	clock.set(date(1, 10))

@@ -204,7 +204,7 @@ func TestRequirementFollowsTheLimitsInForce(t *testing.T) {
 	}
 }
 
-// e8f5857, the first release with journals, drops the fields that it does not know. The rest of an entry must not
+// v0.2.0, the first release with journals, drops the fields that it does not know. The rest of an entry must not
 // deny everything.
 func TestOlderReadersAllowSomething(t *testing.T) {
 	limitWith := map[string]string{

@@ -53,7 +53,7 @@ func (t *quotaTracker) addQuota(name string, keep time.Duration) {
 	t.register.AddQuota(name)
 }
 
-// recordNotKept records that reports lack a limit's usage before until, in Unix nanoseconds, because it is no longer kept.
+// recordNotKept marks a limit's usage reports as incomplete up to a Unix time in nanoseconds, since older usage is gone.
 func (t *quotaTracker) recordNotKept(name string, until int64) {
 	t.register.Omit(bucket.Omission{Name: name, Reason: string(usage.NotKept), To: until})
 }

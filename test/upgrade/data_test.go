@@ -135,7 +135,7 @@ func (s storedState) verify(t *testing.T, n *harness.Node) {
 	gaps := fixture.ExportUsage(t, n, "edited").Gaps
 	for _, gap := range s.gaps {
 		isSame := func(g admin.UsageInterval) bool {
-			if gap.ID == "" { // 72a1f5d has no ids
+			if gap.ID == "" { // v0.4.0 has no ids
 				g.ID = ""
 			}
 			return reflect.DeepEqual(g, gap)

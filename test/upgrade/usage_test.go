@@ -121,7 +121,7 @@ func upgradeAndRollBack(t *testing.T, c *harness.Cluster, commit string, fill fu
 	verify(nodes[0])
 }
 
-// e8f5857 forwards the release of a made-up lease. An upgraded owner refunds nothing for it.
+// v0.2.0 forwards the release of a made-up lease. An upgraded owner refunds nothing for it.
 func TestForgedLeaseBesideAnOldNode(t *testing.T) {
 	c := harness.New(t, harness.Config{Nodes: 2, Limits: fixture.UsageLimits})
 	owner, old := c.Nodes()[0], c.Nodes()[1]

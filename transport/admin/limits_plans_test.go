@@ -163,7 +163,7 @@ func TestOverviewShowsPlansAndExpiry(t *testing.T) {
 	}
 }
 
-// The report of a has the form of e8f5857, which counts a check under one limit and has no denied_by_other.
+// The report of a has the form of v0.2.0, which counts a check under one limit and has no denied_by_other.
 func TestOverviewAddsUpLimitsOfOneCheck(t *testing.T) {
 	checks := func(name string, allowed, denied int, byOther []int) report.Limit {
 		return report.Limit{Name: name, Allowed: history(allowed, 0), Denied: history(denied, 0), DeniedByOther: byOther}

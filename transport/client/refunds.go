@@ -7,15 +7,15 @@ import (
 	"slices"
 )
 
-// Settle charges or refunds the difference between the cost of an allowed check and the tokens that were used. a is the
-// answer to that check, and limit names one of its limits. used is 0 if the work has used nothing. The refund
-// counts even while other callers wait. Like any charge, it ignores the end of ctx.
+// Settle corrects a check whose cost was an estimate: it charges or refunds the difference to the tokens that were used.
+// Pass the check, the answer that allowed it, and one of its limits. Unlike a plain refund, this one also counts while other
+// callers wait for reserved tokens. Like any charge, it ignores the end of ctx.
 //
-// Settle marks the limit in a, and refuses to settle it again. Calls with the same answer must not run concurrently.
+// Each limit of an answer can be settled once. Calls with the same answer must not run concurrently.
 //
-// If no node has received the check, all that was used is charged. Any other degraded check may have been counted, so only
-// usage beyond its cost is settled.
-// Settle returns the answer to the charge or refund, or that of the limit in a if nothing is due.
+// If no node has received the check, all that was used is charged. Any other check with Answer.Degraded may have been counted,
+// so only usage beyond its cost is charged. Settle returns the answer to its charge or refund. If nothing is due, it
+// returns the limit's part of the original answer.
 func (c *Client) Settle(ctx context.Context, check Check, a *Answer, limit string, used int64) (Answer, error) {
 	at := max(slices.Index(check.Limits, limit), 0)
 	parts := check.partsOf(a)

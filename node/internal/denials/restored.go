@@ -69,7 +69,7 @@ func (m *meter) remember(l bucket.Limit, r *reading) {
 		return
 	}
 	addsHits := l.IsWindow() && r.taken > 0 && m.last.taken > 0 && r.receivedAt < m.last.fullAt
-	if addsHits { // the hits of both readings are sure to stay in the window until the earlier ones expire
+	if addsHits { // until the previous check's hits expire, the window must still have the hits of both checks
 		r.taken = min(r.taken+m.last.taken, r.usage)
 		r.fullAt = m.last.fullAt
 	}

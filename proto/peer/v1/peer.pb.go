@@ -1203,7 +1203,7 @@ type Outcomes struct {
 	Customers   []*Customer `protobuf:"bytes,12,rep,name=customers,proto3" json:"customers,omitempty"`
 	LocksBegan  []uint32    `protobuf:"varint,13,rep,packed,name=locks_began,json=locksBegan,proto3" json:"locks_began,omitempty"`    // positions of the outcomes whose checks have locked their keys
 	UnchangedNs []int64     `protobuf:"varint,14,rep,packed,name=unchanged_ns,json=unchangedNs,proto3" json:"unchanged_ns,omitempty"` // of advisory dry runs: see bucket.Outcome; it ends with its last value above 0
-	// See bucket.Notice. Release 72a1f5d sends neither.
+	// See bucket.Notice. Release v0.4.0 sends neither.
 	Notices []int64  `protobuf:"varint,15,rep,packed,name=notices,proto3" json:"notices,omitempty"` // one more than the value, or 0 if that is not known; it ends with its last value above 0
 	Swapped []uint32 `protobuf:"varint,16,rep,packed,name=swapped,proto3" json:"swapped,omitempty"` // positions of the outcomes whose checks have swapped it
 	// From version 7 on: see bucket.Outcome.

@@ -150,7 +150,7 @@ type UsageResponse struct {
 	Quotas        []int64  `protobuf:"zigzag64,13,rep,packed,name=quotas,proto3" json:"quotas,omitempty"`
 	Plans         []uint32 `protobuf:"varint,14,rep,packed,name=plans,proto3" json:"plans,omitempty"` // positions in plan_names
 	PlanNames     [][]byte `protobuf:"bytes,15,rep,name=plan_names,json=planNames,proto3" json:"plan_names,omitempty"`
-	NamedPlans    []uint32 `protobuf:"varint,16,rep,packed,name=named_plans,json=namedPlans,proto3" json:"named_plans,omitempty"` // positions in plan_names: see bucket.Customer; release 72a1f5d sends none
+	NamedPlans    []uint32 `protobuf:"varint,16,rep,packed,name=named_plans,json=namedPlans,proto3" json:"named_plans,omitempty"` // positions in plan_names: see bucket.Customer; release v0.4.0 sends none
 	BelowMinNodes bool     `protobuf:"varint,9,opt,name=below_min_nodes,json=belowMinNodes,proto3" json:"below_min_nodes,omitempty"`
 	Evicted       bool     `protobuf:"varint,10,opt,name=evicted,proto3" json:"evicted,omitempty"` // the node has evicted buckets of the limit with usage
 	Lost          bool     `protobuf:"varint,11,opt,name=lost,proto3" json:"lost,omitempty"`       // the node has taken partitions over without a complete replica

@@ -140,7 +140,8 @@ func (t *Ticket) end(unused bool) {
 	l.update(t.queue)
 }
 
-// promote gives each abandoned reservation whose start time has come to the newest waiting caller that it covers.
+// promote gives each abandoned reservation whose start time has come to a waiting caller that needs no more tokens than
+// it holds. It chooses the newest caller, whose own reservation is furthest away and so most likely to be reused.
 func (l *List) promote(q *queue) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
