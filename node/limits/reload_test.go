@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/tokenring/tokenring/node/protocol"
 	"github.com/tokenring/tokenring/test/support/golden"
@@ -254,5 +255,18 @@ func TestFileRepairedDuringAStop(t *testing.T) {
 		if got := a.Set().Find(id); (got == nil) != (want == "") || got != nil && got.Rate != want {
 			t.Errorf("%v is %+v, want the rate %q", id, got, want)
 		}
+	}
+}
+
+// Edits carry the cluster's time, so the machine's clock must not decide whether two changes of the file are one mistake.
+func TestRollbackRestoresACommandDespiteAWrongClock(t *testing.T) {
+	file := func(rate string) *Set { return parse(t, "limits: [{name: api, rate: "+rate+"}]") }
+	r := NewRegistry(RegistryConfig{Node: "a", Read: file("1/s"), Now: func() time.Time { return time.Now().Add(-time.Hour) }})
+	mustPut(t, r, "rate: 99/s")
+	for _, rate := range []string{"2/s", "3/s", "1/s"} {
+		r.Reload(file(rate))
+	}
+	if got := r.Set().Find(ID{Limit: "api"}).Rate; got != "99/s" {
+		t.Errorf("the rate is %s, expected the command's 99/s", got)
 	}
 }
