@@ -154,6 +154,7 @@ func TestEveryBlockOfTheGuideIsTested(t *testing.T) {
 	tested := map[string]int{
 		"First check": 2, "Limit a route": 4, skipping: 4, "Count only some responses": 1, "Slots": 1, "Test without a node": 2,
 		"Verify the limit": 1, "Go client": 2, "Embedded node": 1,
+		"Production": 4, // test/e2e/manual
 	}
 	page := pageBlocks(t, guide)
 	delete(page, "Install") // test/e2e/manual accounts for commands

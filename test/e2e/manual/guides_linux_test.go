@@ -51,6 +51,8 @@ var elsewhere = map[string]string{
 	"sha256sum --check":     "TestPackage",
 	"helm install":          "TestInstallCommand",
 	examplePage:             "TestMakeExample",
+
+	`export TOKENRING_CA="$PWD/callers/`: "TestProductionClients",
 }
 
 func testedBy(b manual.Block, page string) string {
