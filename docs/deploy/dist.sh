@@ -33,7 +33,7 @@ fi
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(commit_time)}
 export SOURCE_DATE_EPOCH
 out=$(realpath -m "$DIST") || {
-	echo "dist: building a release needs the GNU tools of Linux. Installing a client does not: see docs/clients.md" >&2
+	echo "dist: building a release needs the GNU tools of Linux. Installing a client does not: see docs/install.md" >&2
 	exit 1
 }
 work=$(mktemp -d)

@@ -33,6 +33,7 @@ clients)
 	       /usr/share/doc/python3-setuptools  python3-setuptools  - - the wheel
 	       /usr/share/doc/python3-wheel       python3-wheel       - - the wheel
 	       /usr/share/doc/python3-pip         python3-pip         - - installing the wheel
+	       /usr/share/doc/python3-venv        python3-venv        - - the example in the README
 	       /usr/share/doc/python3-flask       python3-flask       - - Flask
 	       /usr/share/doc/python3-django      python3-django      - - Django
 	       /usr/share/doc/python3-gunicorn    python3-gunicorn    - - Flask and Django

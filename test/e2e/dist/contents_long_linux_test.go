@@ -27,7 +27,7 @@ func (r root) contents(t *testing.T) {
 	}
 	for _, name := range []string{
 		"docs/gateways/tokenring.lua", "docs/deploy/compose/image.sh", "docs/deploy/compose/limits/limits.yaml",
-		"docs/example/app.py", "docs/example/limits.yaml", "docker-compose.yml", "Dockerfile",
+		"docs/install.md", "docs/example/app.py", "docs/example/limits.yaml", "docker-compose.yml", "Dockerfile",
 	} {
 		if !strings.Contains(files, docDir+"/"+name+"\n") {
 			t.Errorf("the package lacks %s", name)
@@ -57,7 +57,7 @@ func (r root) installAsDocumented(t *testing.T, dir string) {
 	t.Helper()
 	r.file(t, dir, "deb")
 	run(t, "cp", filepath.Join(dir, "SHA256SUMS"), r.path("run"))
-	page := repo.Path("docs/operations.md")
+	page := repo.Path("docs/install.md")
 	r.run(t, "sh", "-ec", `cd /run; sudo() { "$@"; }`+"\n"+manual.Command(t, page, "sha256sum")+manual.Command(t, page, "sudo apt install"))
 }
 

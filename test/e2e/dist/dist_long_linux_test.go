@@ -57,5 +57,29 @@ func TestSameBytes(t *testing.T) {
 func TestGoClientIsAdded(t *testing.T) {
 	dir, top := t.TempDir(), sourceTree(t)
 	must(t, os.CopyFS(dir, os.DirFS(filepath.Join(top, "docs/recipes/orders"))))
-	run(t, "sh", "-ec", `cd "$0"; CLONE=$1; go mod init example.com/worker`+"\n"+manual.Command(t, filepath.Join(top, "docs/clients.md"), "go mod")+"go build", dir, top)
+	run(t, "sh", "-ec", `cd "$0"; CLONE=$1; go mod init example.com/worker`+"\n"+manual.Command(t, filepath.Join(top, "docs/install.md"), "go mod")+"go build", dir, top)
+}
+
+// TestInstallPage runs the manual's commands that build and unpack the binary, each section in a new shell.
+func TestInstallPage(t *testing.T) {
+	testneed.Program(t, "make")
+	top, clone := sourceTree(t), filepath.Join(t.TempDir(), "clone")
+	run(t, "sh", "-ec", `mkdir "$1"; tar -C "$0" --exclude=./bin --exclude=./.git -c . | tar -C "$1" -x`, top, clone)
+	t.Setenv("GOBIN", t.TempDir())
+	t.Setenv("MAKEFLAGS", "") // of the make that runs this test
+	for _, section := range []struct{ page, heading, dir, verify string }{
+		{"install.md", "Build the binary", ".", `test "$(command -v tokenring)" -ef bin/tokenring`},
+		{"install.md", "go install", ".", `"$GOBIN/tokenring" version`},
+		{"install.md", "Build archives and packages", ".", "ls bin/dist/{tokenring_*.{tar.gz,deb,sbom.json},tokenring-*.{rpm,whl,tgz},SHA256SUMS}"},
+		{"install.md", "Unpack an archive", "bin/dist", `test "$(command -v tokenring)" -ef tokenring; ls docs/install.md`},
+		{"production.md", "Build the package", ".", "tokenring version; ls tokenring_*.deb"},
+	} {
+		script := "cd \"$0\"\n"
+		for _, b := range manual.Blocks(t, filepath.Join(top, "docs", section.page)) {
+			if b.Heading == section.heading {
+				script += b.Text
+			}
+		}
+		run(t, "bash", "-ec", script+section.verify, filepath.Join(clone, section.dir))
+	}
 }

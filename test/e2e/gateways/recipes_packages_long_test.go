@@ -15,7 +15,6 @@ func TestRecipesWithThePackages(t *testing.T) {
 	p := packages.Installed(t, t.TempDir(), frameworks...)
 	t.Run("first check", func(t *testing.T) { firstCheck(t, p) })
 	t.Run("routes and fakes", func(t *testing.T) { routesAndFakes(t, p) })
-	t.Run("route of the README", func(t *testing.T) { routeOfTheREADME(t, p) })
 	t.Run("login", func(t *testing.T) { login(t, p) })
 	t.Run("LLM budget", func(t *testing.T) { llmBudget(t, p) })
 	t.Run("SaaS", func(t *testing.T) { saasMiddleware(t, p) })
@@ -83,17 +82,5 @@ const { rateLimit } = require("tokenring"), client = new (require("tokenring/tes
 	term.save(t, "fake.mjs", page["Test without a node"][1])
 	if got := string(term.run(t, "python3 fake.py 2>&1; node fake.mjs 2>&1")); got != "True False ['a']\nfalse [ 'user:1' ]\n" {
 		t.Errorf("the fake clients printed %q", got)
-	}
-}
-
-// routeOfTheREADME runs the README's route against its limits, with a rate that does not refill meanwhile.
-func routeOfTheREADME(t *testing.T, p packages.Project) {
-	blocks := pageBlocks(t, "../README.md")["Limit a route"]
-	term := projectTerminal(t, p, replaced(t, blocks[0], "100/m", "1/h"))
-	route := replaced(t, replaced(t, blocks[2], otherNodes, ""), "Client(nodes", "Client(nodes, timeout=60")
-	term.save(t, "readme.py", route+
-		"replies = [app.test_client().get('/search') for _ in range(21)]\nprint(*(r.status_code for r in replies), 'Retry-After' in replies[-1].headers)")
-	if got := string(term.run(t, "python3 readme.py 2>&1")); got != strings.Repeat("200 ", 20)+"429 True\n" {
-		t.Errorf("the route gave %q", got)
 	}
 }

@@ -39,6 +39,7 @@ var guides = map[string]string{
 // elsewhere names the tests for commands that need more than a shell, by their page or their first words.
 var elsewhere = map[string]string{
 	"docs/recipes.md":       "TestEveryRecipeIsTested",
+	"docs/install.md":       "TestInstallPage TestPackage TestPythonClientIsInstalled TestRecipesWithThePackages TestGoClientIsAdded",
 	productionPage:          "TestProductionPage",
 	"README.md":             "TestMakeRun",
 	"sudo install -g":       "TestSecurityPage",

@@ -75,8 +75,10 @@ func TestProductionPage(t *testing.T) {
 	const page = "docs/operations.md"
 	script := variables(t, page, "Backup", "backup") + variables(t, page, "Restore", "restore", "start") + variables(t, page, "Rename a node or cluster", "rename")
 	script += loseAllDisks + afterProductionPage + renameNode
-	// These hosts have no site. TestProbesOfTheManual runs that command.
-	blocks := slices.DeleteFunc(manual.Blocks(t, repo.Path(productionPage)), func(b manual.Block) bool { return b.Heading == "Verify the limit" })
+	// These hosts have no site. TestProbesOfTheManual runs that command, and TestInstallPage builds the package.
+	blocks := slices.DeleteFunc(manual.Blocks(t, repo.Path(productionPage)), func(b manual.Block) bool {
+		return b.Heading == "Verify the limit" || b.Heading == "Build the package"
+	})
 	runOnHosts(t, append(blocks, manual.Block{Language: "sh", Text: script}))
 }
 

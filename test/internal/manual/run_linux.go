@@ -21,7 +21,7 @@ type step struct {
 
 // steps returns what a reader does with a block: run it, or save it under the name in its first line.
 func (b Block) steps() (all []step) {
-	switch name := regexp.MustCompile(`^# ([\w.-]+\.yaml)\n`).FindStringSubmatch(b.Text); {
+	switch name := regexp.MustCompile(`^# ([\w.-]+\.yaml|app\.py)\n`).FindStringSubmatch(b.Text); {
 	case name != nil:
 		return []step{{code: fmt.Sprintf("cat >%s <<'END'\n%sEND", name[1], b.Text)}}
 	case b.Language == "sh":
@@ -49,6 +49,7 @@ var servers = []struct{ command, before, after string }{
 	{"tokenring serve", "stop_node", "_node=$!; await tokenring health"},
 	{"nginx", ":", "await listening 8000"},
 	{"python3 -m http.server", ":", "await listening 3000"},
+	{"bin/venv/bin/flask run", ":", "await listening 3000"},
 	{"redis-server", ":", "await listening 6379"},
 }
 
@@ -71,8 +72,8 @@ func normalize(output string) string {
 }
 
 // Run runs the setup and the blocks in a shell, which needs a network of its own, tokenring on its path, and a directory with a
-// copy of docs/gateways. The command must lack only the argument of bash -c.
-func Run(t *testing.T, shell *exec.Cmd, setup string, blocks []Block) {
+// copy of docs/gateways. The command must lack only the argument of bash -c. Run returns what the commands have printed.
+func Run(t *testing.T, shell *exec.Cmd, setup string, blocks []Block) string {
 	t.Helper()
 	steps := []step{{code: setup + "\n:"}}
 	for _, b := range blocks {
@@ -104,4 +105,5 @@ func Run(t *testing.T, shell *exec.Cmd, setup string, blocks []Block) {
 	if t.Failed() {
 		t.Logf("the servers printed:%s", log)
 	}
+	return printed
 }

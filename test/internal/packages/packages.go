@@ -62,10 +62,28 @@ func WithClone(tb testing.TB, dir string, modules ...string) Project {
 	return p
 }
 
-// InstallCommand returns the command in the clients' guide that begins with a text.
+// InstallCommand returns the command on the installation page that begins with a text.
 func InstallCommand(tb testing.TB, start string) string {
 	tb.Helper()
-	return manual.Command(tb, repo.Path("docs/clients.md"), start)
+	return manual.Command(tb, repo.Path("docs/install.md"), start)
+}
+
+// OfflinePip returns the variables with which pip, in an empty virtual environment, can install the Python client and the
+// named packages without PyPI. The wheels are made from the system's packages.
+func OfflinePip(tb testing.TB, names ...string) []string {
+	tb.Helper()
+	names = append([]string{"h11", "setuptools", "wheel"}, names...)
+	interpreter, wheels := python(tb, append([]string{"ensurepip"}, names...)), tb.TempDir()
+	args := append([]string{repo.Path("test/internal/packages/wheels.py"), wheels}, names...)
+	if out, err := exec.Command(interpreter, args...).CombinedOutput(); err != nil {
+		tb.Fatalf("make wheels of %q: %v\n%s", names, err, out)
+	}
+	bin := tb.TempDir() // the interpreter's own directory could hide other programs, such as go
+	link(tb, interpreter, filepath.Join(bin, "python3"))
+	return []string{
+		pathWith(filepath.Join(bin, "python3")), "PYTHONDONTWRITEBYTECODE=1",
+		"PIP_CONFIG_FILE=" + os.DevNull, "PIP_NO_INDEX=1", "PIP_NO_CACHE_DIR=1", "PIP_FIND_LINKS=" + wheels,
+	}
 }
 
 // NeedExpress ends the test unless Debian's Express is installed.
