@@ -128,11 +128,12 @@ if [[ ${1:-} == clients ]]; then
 	exit
 fi
 : "${PLATFORMS:?}" "${SBOM:?}" "${NFPM:?}"
-rm -f "$out"/{SHA256SUMS,tokenring[-_]*} # of the build before
+# Removes the files of the build before. A directory is an archive that the user has unpacked, and stays.
+find "$out" -maxdepth 1 ! -type d \( -name SHA256SUMS -o -name 'tokenring[-_]*' \) -delete
 clients
 common "$work/common"
 for each in $PLATFORMS; do
 	platform "${each%/*}" "${each#*/}"
 done
-(cd "$out" && sha256sum tokenring* >SHA256SUMS)
+(cd "$out" && find tokenring* -maxdepth 0 -type f -exec sha256sum {} + >SHA256SUMS)
 ls -l "$out"
