@@ -157,7 +157,6 @@ func TestEveryBlockOfTheGuideIsTested(t *testing.T) {
 		"Production": 4, // test/e2e/manual
 	}
 	page := pageBlocks(t, guide)
-	delete(page, "Install") // test/e2e/manual accounts for commands
 	if !maps.EqualFunc(page, tested, func(blocks []string, n int) bool { return len(blocks) == n }) {
 		t.Errorf("the tests run %v, and the page has %q", tested, page)
 	}

@@ -47,7 +47,6 @@ var elsewhere = map[string]string{
 	"sudo systemctl":        "TestProductionPage",
 	"sudo tokenring rename": "TestProductionPage",
 	"$ tokenring gaps":      "TestGapIsClosed",
-	"pip install":           "TestRecipesWithThePackages TestGoClientIsAdded",
 	"tokenring probe":       "TestProbesOfTheManual TestGuideProbesARoute TestGuideInGo",
 	"sha256sum --check":     "TestPackage",
 	"helm install":          "TestInstallCommand",
