@@ -108,6 +108,9 @@ func (s *Server) noSuchPath(path []byte) error {
 	if s.envoy != nil {
 		known = "/json, /healthcheck, " + known
 	}
+	if string(path) == "/metrics" {
+		known += ". Metrics are on the admin port (--admin, by default 127.0.0.1:8082), and on the port of --metrics if that is set"
+	}
 	return &request.Error{Code: request.NotFound, Message: "there is no " + request.Quote(string(path)) + ": expected " + known}
 }
 

@@ -26,6 +26,7 @@ import (
 	"github.com/tokenring/tokenring/transport/frame"
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/internal/nonblock"
+	"github.com/tokenring/tokenring/transport/internal/plainhttp"
 	"github.com/tokenring/tokenring/transport/internal/relay"
 )
 
@@ -220,6 +221,7 @@ func (s *Server) detectProtocol(conn net.Conn, timeout time.Duration) (first str
 		secured := tls.Server(opened, overHTTP2(s.config.TLS))
 		if err := secured.Handshake(); err != nil {
 			s.refuse(conn, err)
+			plainhttp.RefuseOnPeerPort(conn, err)
 			return "", nil
 		}
 		opened = secured

@@ -15,6 +15,7 @@ import (
 
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/internal/nonblock"
+	"github.com/tokenring/tokenring/transport/internal/plainhttp"
 	"github.com/tokenring/tokenring/transport/request"
 )
 
@@ -142,6 +143,10 @@ func (c *conn) begin(first []byte) {
 		c.owner.monitor.total.WithLabelValues(p.Name, stray).Inc()
 	default:
 		c.owner.fail(Plaintext, c.peer(), nil)
+	}
+	requiresTLS := p.TLS != nil && !p.PlainOnLoopback // a port that serves some plain text responds itself
+	if requiresTLS {
+		plainhttp.Refuse(c.Conn, first)
 	}
 }
 

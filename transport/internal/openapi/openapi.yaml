@@ -1157,7 +1157,7 @@ components:
       description: Success.
       content: {application/json: {schema: {$ref: "#/components/schemas/Status"}}}
     BadRequest:
-      description: The request is invalid (`invalid_argument`), or the admin port requires HTTPS (`tls_required`).
+      description: The request is invalid (`invalid_argument`), or the port requires HTTPS (`tls_required`).
       content: &error {application/json: {schema: {$ref: "#/components/schemas/ErrorResponse"}}}
     Unauthenticated:
       description: The token is missing or unknown (`unauthenticated`).
