@@ -32,6 +32,9 @@ func describeEvent(e *adminapi.Event) string {
 	case "paused": // "at least", since a pause can be extended without a new event
 		return "paused until at least " + localTime(e.Until) + plan
 	case "threshold":
+		if 100*float64(e.Used) < float64(e.Percent)*float64(e.Quota) { // a denial counts as 100%, even if tokens are left
+			return fmt.Sprintf("denied below the %d%% threshold, %d of %d used%s", e.Percent, e.Used, e.Quota, plan)
+		}
 		return fmt.Sprintf("reached %d%% of its quota, %d of %d used%s", e.Percent, e.Used, e.Quota, plan)
 	case "denied":
 		return describeDenials(e) + " (" + e.Parameters + plan + ")"

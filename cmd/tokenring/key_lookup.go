@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -38,6 +39,9 @@ func describeLookup(l *adminapi.KeyLookup, p *adminPort, who *adminapi.Customer)
 			details += "rule: " + describeRule(k.Rule) + "\n"
 		}
 		if v := k.Verdict; v != nil && v.State != "allowed" && v.Summary != l.Verdict.Summary {
+			if slices.Equal(v.Commands, l.Verdict.Commands) {
+				v.Commands = nil // already printed at the top
+			}
 			details += describeVerdict(v, p)
 		}
 		text += "\n" + strings.ReplaceAll(strings.TrimSuffix(details, "\n"), "\n", "\n  ") + "\n"

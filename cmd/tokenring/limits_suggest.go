@@ -174,6 +174,9 @@ func percentage(share float64) string {
 	if share > 0 && share < 0.0001 {
 		return " <0.01%"
 	}
+	if share > 0.9999 && share < 1 {
+		return ">99.99%"
+	}
 	return fmt.Sprintf("%6.2f%%", 100*share)
 }
 

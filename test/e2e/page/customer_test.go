@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"testing"
 	"time"
 
 	"github.com/chromedp/chromedp"
@@ -149,4 +150,27 @@ func fitsTwoScreens(p tab, n *harness.Node, root string) {
 	}
 	p.t.Logf("the overview is %d px high", got)
 	p.picture("overview-full")
+}
+
+// A key was denied a check that cost more than was left of its quota.
+func TestAlmostExhaustedKey(t *testing.T) {
+	const limits = "limits: [{name: api, quota: 1000/876000h, notify_at: [100], secret: true}]"
+	n := harness.Start(t, harness.Config{Nodes: 1, Limits: limits}).Nodes()[0]
+	for _, cost := range []int64{996, 5} {
+		if _, err := n.Check(t.Context(), harness.Check{Limit: "api", Key: "bob", Cost: &cost}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	p := open(t, "http://"+n.Admin+"/")
+	p.waitFor("#recent-notices", "Denied below the 100% threshold, 996 of 1,000 used")
+	p.waitUntil("getComputedStyle(document.querySelector('#recent-notices .key bdi')).whiteSpace", "nowrap")
+	fitsAndPictures(p, "almost-exhausted")
+	p.lookUp("", "bob", "")
+	p.waitFor("#verdict", "when a check costs 5")
+	p.waitUntil("document.querySelectorAll('.remedy').length", "1")
+	if text := n.Command("key", "show", "bob", "--all-limits"); strings.Count(text, "key grant") != 1 {
+		t.Errorf("want one grant command:\n%s", text)
+	}
+	read[bool](p, "Boolean(import('./scripts/format.js').then((format) => { window.share = format.percentage(0.99999); }))")
+	p.waitUntil("window.share", ">99.99%")
 }

@@ -70,9 +70,9 @@ func OfHeadroom(nodes string, load, failoverLoad float64, flag string) (found Fi
 	case !report.LacksHeadroom(load, failoverLoad):
 	case failoverLoad > 0:
 		found.add(Capacity, Fault, raise, "No headroom: the cluster could not lose a node without evicting usage. "+
-			"Up to %.0f%% of the capacity is used on %s, and a failover would need %.0f%%.", 100*load, nodes, 100*failoverLoad)
+			"Up to %s of the capacity is used on %s, and a failover would need %s.", Percent(load), nodes, Percent(failoverLoad))
 	default:
-		found.add(Capacity, Fault, raise, "No headroom: %.0f%% of the capacity is used on %s. At 100%%, new keys evict usage.", 100*load, nodes)
+		found.add(Capacity, Fault, raise, "No headroom: %s of the capacity is used on %s. At 100%%, new keys evict usage.", Percent(load), nodes)
 	}
 	return found
 }

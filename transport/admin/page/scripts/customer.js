@@ -27,13 +27,13 @@ function card(state, lookup) {
   // Only a quota remembers its plan, so the view of another limit has to be told.
   const plan = state.rule?.plan_from === 'override' ? '' : state.plan;
   const title = element('h3', '', link(keyAddress(state.limit, state.key, plan), printable(state.limit)));
-  const isHeadline = state.verdict.summary === lookup.verdict.summary;
+  const repeatsHeadline = state.verdict.commands?.join('\n') === lookup.verdict.commands?.join('\n');
   const section = element('section', '',
     element('div', 'heading', title, pill(state.verdict)),
     ...usageMeter(state),
     element('dl', 'facts', ...stateTiles(state), ...ruleTiles(state, '')),
     ...state.key === lookup.key ? [] : [hint('Counted as ', element('bdi', 'key', shortKey(state.key)), '.')],
-    ...isHeadline ? [] : remedy(state.verdict));
+    ...repeatsHeadline ? [] : remedy(state.verdict));
   section.dataset.limit = state.limit;
   return section;
 }

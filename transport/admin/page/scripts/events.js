@@ -57,8 +57,11 @@ function describe(e) {
       return `Locked out until ${moment(e.until)}${plan && ', ' + plan}`;
     case 'paused':
       return `Paused until at least ${moment(e.until)}${plan && ', ' + plan}`;
-    case 'threshold':
-      return `Reached ${e.percent}% of its quota, ${number(e.used)} of ${number(e.quota)} used${plan && ', ' + plan}`;
+    case 'threshold': {
+      const isBelow = 100 * e.used < e.percent * e.quota; // a denial counts as 100%, even if tokens are left
+      const what = isBelow ? `Denied below the ${e.percent}% threshold` : `Reached ${e.percent}% of its quota`;
+      return `${what}, ${number(e.used)} of ${number(e.quota)} used${plan && ', ' + plan}`;
+    }
     default: // from a newer node
       return printable(/** @type {{type: string}} */ (e).type);
   }

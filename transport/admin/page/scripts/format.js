@@ -31,6 +31,7 @@ export function grouped(parameters) {
 
 /** @param {number} share from 0 to 1 */
 export function percentage(share) {
+  if (share > 0.9999 && share < 1) return '>99.99%';
   return share > 0 && share < 0.0001 ? '<0.01%' : share.toLocaleString('en', { style: 'percent', maximumFractionDigits: 2 });
 }
 

@@ -131,7 +131,7 @@ export function limitLink(limit) {
  * @param {string} key as the node has returned it
  */
 export function keyLink(limit, key, plan = '') {
-  const a = element('a', 'key', element('bdi', '', shortKey(key)));
+  const a = element('a', 'key', element('bdi', isDigest(key) ? 'digest' : '', shortKey(key)));
   a.href = keyAddress(limit, key, plan);
   if (a.textContent !== printable(key)) a.title = printable(key);
   return a;

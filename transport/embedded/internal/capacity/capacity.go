@@ -4,7 +4,6 @@ package capacity
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -107,12 +106,12 @@ func New(c Config) *Monitor {
 			Help: "Buckets with usage as a fraction of what --max-keys (keys) or --max-memory (memory) allows. At 1, new keys evict them.",
 		}, []string{"bound"}),
 		failoverLoad: gauge("tokenring_failover_capacity_ratio",
-			"What the higher tokenring_capacity_ratio would be after the loss of another node. 0 if there is no other node."),
+			"What the higher of the two values of tokenring_capacity_ratio would be after the loss of another node. 0 if there is no other node."),
 		maxMemory:  gauge("tokenring_max_memory_bytes", "The value of --max-memory, or 0 for none."),
 		incomplete: gauge("tokenring_incomplete_replicas", "Replicas on this node that have lost buckets to --max-memory."),
 		evicted: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "tokenring_evicted_usage_total",
-			Help: "Buckets with usage that were evicted at --max-keys or --max-memory, by limit. Those of replicas do not count.",
+			Help: "Buckets with usage that were evicted at --max-keys or --max-memory, by limit. Evictions from replicas do not count.",
 		}, []string{"limit"}),
 	}
 	bucketBytes := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
@@ -181,13 +180,11 @@ func (m *Monitor) checkLoad() {
 	warn, ended := m.noHeadroom.update(firing, cleared)
 	switch {
 	case warn:
-		checkup.OfHeadroom("this node", used, usedAfter, m.flagToRaise).Log(m.log, "used", percent(used), "after_node_loss", percent(usedAfter))
+		checkup.OfHeadroom("this node", used, usedAfter, m.flagToRaise).Log(m.log, "used", checkup.Percent(used), "after_node_loss", checkup.Percent(usedAfter))
 	case ended:
-		m.log.Info("this node has headroom again", "used", percent(used))
+		m.log.Info("this node has headroom again", "used", checkup.Percent(used))
 	}
 }
-
-func percent(ratio float64) string { return fmt.Sprintf("%.0f%%", 100*ratio) }
 
 // checkReplicas warns while replicas on this node are incomplete because some of their buckets were evicted.
 func (m *Monitor) checkReplicas() {
