@@ -130,7 +130,7 @@ consumes no tokens and does not sleep.`,
 	addNumber(c.Flags(), &request.Cost, "cost", 1, "`tokens` to consume; 0 only shows what is left, and a negative cost refunds tokens")
 	c.Flags().Var((*costList)(&request.Costs), "costs", "`tokens` for each of the limits, separated by commas, in place of --cost")
 	addCustomerFlags(c, &request.Customer)
-	c.Flags().BoolVar(&request.Charge, "charge", false, "record tokens that were already spent, even beyond the limit, and exit with 0; a negative cost then counts even while others wait")
+	c.Flags().BoolVar(&request.Charge, "charge", false, "record tokens that were already spent, even beyond the limit, and exit with 0; with a negative cost, refund tokens even while other checks wait for them")
 	c.Flags().StringVar(&request.Period, "period", "", "with a negative cost, refund only in the quota period with this `id`, as shown by -o json")
 	wait.addTo(c)
 	c.Flags().StringVar(&pause, "pause", "", "deny all checks of the key for this `duration`; the limit needs max_pause")

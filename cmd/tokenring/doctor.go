@@ -12,8 +12,9 @@ import (
 func newDoctor() *cobra.Command {
 	var ignored []string
 	c := newAdminCommand(&cobra.Command{
-		Use:   "doctor",
-		Short: "Check whether the cluster needs action, and say which",
+		Use:        "doctor",
+		SuggestFor: []string{"status"},
+		Short:      "Check whether the cluster needs action, and say which",
 		Long: `Check all nodes against the admin page's advice and the checklist for
 production. Each finding comes with its remedy. If only replication is behind,
 as after a start, the command waits up to 10 s for it.`,
@@ -21,7 +22,7 @@ as after a start, the command waits up to 10 s for it.`,
 		Annotations: exits("0 no action is needed, 2 action is needed, 1 error"),
 		Args:        noArguments,
 	}, func(c *cobra.Command, p *adminPort, _ []string) error { return diagnose(c, p, ignored) })
-	c.Flags().StringSliceVar(&ignored, "ignore", nil, "`checks` that may fail, by name")
+	c.Flags().StringSliceVar(&ignored, "ignore", nil, "`checks` to ignore in the exit code, by the names that doctor prints")
 	return c
 }
 

@@ -37,7 +37,7 @@ is one line of JSON for each event.`,
 	}, r.run)
 	c.Flags().StringSliceVar(&r.types, "type", nil, "only these `types`: denied, locked, paused or threshold")
 	complete(c, "type", "denied", "locked", "paused", "threshold")
-	r.addTo(c, "only this `key`, in all limits unless one is named")
+	r.addTo(c, "only the events of this `key`; without LIMIT, in all limits")
 	c.Flags().StringVar(&r.since, "since", "", "only events after this `time`, such as 2h, yesterday or 2027-03-01T09:00:00Z")
 	c.Flags().BoolVarP(&r.follow, "follow", "f", false, "keep printing new events until interrupted")
 	return c

@@ -12,8 +12,9 @@ import (
 func newHealth() *cobra.Command {
 	var format string
 	c := &cobra.Command{
-		Use:   "health",
-		Short: "Check whether a node is ready",
+		Use:        "health",
+		SuggestFor: []string{"status"},
+		Short:      "Check whether a node is ready",
 		Long: `Check whether a node is ready, and report the result in the exit code.
 
 Without --addr, the command finds the node on its own host, with or without TLS,

@@ -104,9 +104,8 @@ func printUsage(c *cobra.Command) error {
 			fmt.Fprintf(&text, "\n%s:\n%s\n", title, body)
 		}
 	}
-	flags := func(set *pflag.FlagSet) string { return strings.TrimRight(set.FlagUsagesWrapped(columns), " \n") }
 
-	local, inherited := flags(c.LocalFlags()), flags(c.InheritedFlags())
+	local, inherited := flagList(c.LocalFlags()), flagList(c.InheritedFlags())
 	group, line := isGroup(c), c.UseLine()
 	if group {
 		line = c.CommandPath() + " [command]"
@@ -118,13 +117,14 @@ func printUsage(c *cobra.Command) error {
 		section("Aliases", "  "+c.NameAndAliases())
 	}
 	section("Examples", c.Example)
-	var commands []string
-	for _, sub := range c.Commands() {
-		if sub.IsAvailableCommand() || sub.Name() == "help" {
-			commands = append(commands, fmt.Sprintf("  %-*s %s", sub.NamePadding(), sub.Name(), sub.Short))
-		}
+	for _, task := range c.Groups() {
+		section(task.Title, commandList(c, task.ID))
 	}
-	section("Available Commands", strings.Join(commands, "\n"))
+	if len(c.Groups()) > 0 {
+		section("Other commands", commandList(c, ""))
+	} else {
+		section("Available Commands", commandList(c, ""))
+	}
 	section("Flags", local)
 	section("Global Flags", inherited)
 	if c.HasAvailableSubCommands() {
@@ -136,6 +136,34 @@ func printUsage(c *cobra.Command) error {
 	}
 	_, err := fmt.Fprint(c.OutOrStderr(), text.String())
 	return err
+}
+
+// flagList returns the help of flags, without the "[=true|false]" that pflag appends to each boolean.
+func flagList(set *pflag.FlagSet) string {
+	const optionalValue = "[=true|false]"
+	text := strings.ReplaceAll(set.FlagUsagesWrapped(columns), optionalValue, strings.Repeat(" ", len(optionalValue)))
+	return strings.TrimRight(text, " \n")
+}
+
+// commandList returns a line for each subcommand of a task. The task "" has those that addTask has not added.
+func commandList(c *cobra.Command, task string) string {
+	var lines []string
+	for _, sub := range c.Commands() {
+		isListed := sub.IsAvailableCommand() || sub.Name() == "help"
+		if isListed && sub.GroupID == task {
+			lines = append(lines, fmt.Sprintf("  %-*s %s", sub.NamePadding(), sub.Name(), sub.Short))
+		}
+	}
+	return strings.Join(lines, "\n")
+}
+
+// addTask adds commands that the help lists under one title.
+func addTask(root *cobra.Command, title string, commands ...*cobra.Command) {
+	root.AddGroup(&cobra.Group{ID: title, Title: title})
+	for _, c := range commands {
+		c.GroupID = title
+	}
+	root.AddCommand(commands...)
 }
 
 // newGroup makes c the parent of the given subcommands. Run without a subcommand, c prints its help.
@@ -164,10 +192,23 @@ func knownCommand(c *cobra.Command, args []string) error {
 
 // suggest returns a "did you mean" hint for a mistyped command or flag, or else a pointer to --help.
 func suggest(among *cobra.Command, path, dashes, typed string) string {
-	if near := slices.Compact(among.SuggestionsFor(typed)); len(near) > 0 && typed != "" {
+	near := slices.Concat(nestedCommands(among, typed), slices.Compact(among.SuggestionsFor(typed)))
+	if len(near) > 0 && typed != "" {
 		return "did you mean " + dashes + strings.Join(near, " or "+dashes) + "?"
 	}
 	return "see " + path + " --help"
+}
+
+// nestedCommands returns the commands of this name one level further down, such as "limits apply" for "apply".
+func nestedCommands(c *cobra.Command, name string) (paths []string) {
+	for _, group := range c.Commands() {
+		for _, sub := range group.Commands() {
+			if sub.Name() == name || sub.HasAlias(name) {
+				paths = append(paths, group.Name()+" "+name)
+			}
+		}
+	}
+	return paths
 }
 
 // flagError adds to an error about an unknown flag which one was probably meant.

@@ -39,6 +39,9 @@ func TestHelp(t *testing.T) {
 				t.Errorf("%q asks nodes, and does not tell how to be let in", args)
 			}
 		})
+		if strings.Contains(out.String(), "[=true") {
+			t.Errorf("%q shows the optional value of a boolean", args)
+		}
 		if c.Example == "" {
 			t.Errorf("%q has no example", args)
 		}

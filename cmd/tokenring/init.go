@@ -44,7 +44,7 @@ the given hosts or for all. Nodes load them without a restart.`,
 	c.Flags().StringVar(&r.Cluster, "cluster", "", "unique cluster `name`")
 	c.Flags().StringVar(&r.Out, "out", "", "output `directory`")
 	c.Flags().BoolVar(&r.Renew, "renew", false, "issue new certificates for existing hosts")
-	c.Flags().BoolVar(&r.ProtectUsage, "protect-usage", false, "make these and all later hosts refuse edits that would erase billed usage (recommended)")
+	c.Flags().BoolVar(&r.ProtectUsage, "protect-usage", false, "make these hosts, and hosts added later, refuse edits that would erase billed usage (recommended)")
 	c.Flags().StringSliceVar(&r.SANs, "san", nil, "additional DNS `name` or IP address for these and all later certificates, such as a load balancer's")
 	_ = c.MarkFlagDirname("out") // fails only if the flag does not exist
 	return c

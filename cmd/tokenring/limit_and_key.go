@@ -57,5 +57,9 @@ func formError(c *cobra.Command, args []string) error {
 	if err := misplacedValue(c.Flags(), args); err != nil {
 		return err
 	}
-	return fmt.Errorf("wrong number of arguments, %d: expected %[2]s LIMIT KEY or %[2]s KEY --limit LIMIT", len(args), c.CommandPath())
+	err := fmt.Errorf("wrong number of arguments, %d: expected %[2]s LIMIT KEY or %[2]s KEY --limit LIMIT", len(args), c.CommandPath())
+	if c.Flags().Lookup("all-limits") != nil {
+		return fmt.Errorf("%w. To search every limit, run %s KEY --all-limits", err, c.CommandPath())
+	}
+	return err
 }

@@ -77,7 +77,7 @@ that have no effect cause a warning on stderr.`,
 	_ = c.RegisterFlagCompletionFunc("colocate-with", limitNames) // fails only for an unknown or already registered flag
 	completePlans(c)
 	// These flags accept more values than the same fields of a limits file, so they need their own help.
-	c.Flag("plan").Usage = "`name` of the plan to change, or with --key of the plan to assign"
+	c.Flag("plan").Usage = "`name` of the plan to change; with --key, the plan to assign to that key"
 	c.Flag("expires").Usage = "`time` at which the override ends, such as 24h, 2027-03-01, 2027-03-01T12:00:00Z or never"
 	complete(c, "expires", "1h", "24h", "7d", never)
 	addDiscardFlag(c)

@@ -18,7 +18,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tokenring/tokenring/cmd/tokenring/internal/adminapi"
 	"github.com/tokenring/tokenring/cmd/tokenring/internal/daemon"
+	"github.com/tokenring/tokenring/input"
 )
 
 func main() {
@@ -58,7 +60,25 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	if err != nil && !errors.Is(err, daemon.ErrLogged) {
 		fmt.Fprintln(stderr, "tokenring: "+strings.TrimSpace(err.Error()))
 	}
+	if other, ok := errors.AsType[*adminapi.OtherHostError](err); ok {
+		fmt.Fprintln(stderr, "  "+commandWithFlag(root, args, other.Flag))
+	}
 	return code
+}
+
+// commandWithFlag returns the command line that has just run, with one more flag. It has KEY in place of the last argument,
+// since the key of a check may be a credential.
+func commandWithFlag(root *cobra.Command, args []string, flag string) string {
+	c, rest, _ := root.Find(args) // it was found before
+	words := []string{c.CommandPath(), flag}
+	positional := c.Flags().Args()
+	for _, word := range rest {
+		if len(positional) > 0 && word == positional[len(positional)-1] {
+			word = "KEY"
+		}
+		words = append(words, input.ShellWord(word))
+	}
+	return strings.Join(words, " ")
 }
 
 // An exitError ends the program with its own exit code.
@@ -79,8 +99,11 @@ func newRoot() *cobra.Command {
 		Example: `  tokenring serve
   tokenring cluster --nodes 3
   tokenring check user:123`,
-	}, newInit(), newServe(), newReference(), newCluster(), newCheck(), newHealth(), newDoctor(), newProbe(), newMembers(), newRing(),
-		newLimits(), newKey(), newTop(), newEvents(), newUsage(), newGaps(), newKeyring(), newBackup(), newRename(), newValidate(), newBench(), newVersion())
+	}, newVersion())
+	addTask(root, "Set up and run nodes", newInit(), newServe(), newReference(), newCluster(), newValidate())
+	addTask(root, "Set and test limits", newLimits(), newCheck(), newProbe(), newBench())
+	addTask(root, "Support and bill customers", newKey(), newTop(), newEvents(), newUsage(), newGaps())
+	addTask(root, "Inspect and maintain a cluster", newHealth(), newDoctor(), newMembers(), newRing(), newKeyring(), newBackup(), newRename())
 	addVersionFlag(root)
 	root.CompletionOptions.SetDefaultShellCompDirective(cobra.ShellCompDirectiveNoFileComp)
 	addHelp(root)

@@ -35,9 +35,10 @@ func TestGeneratedSettings(t *testing.T) {
 	page := `# Settings
 
 Each setting of ~tokenring serve~ can be a flag (~--max-keys~), an environment variable (~TOKENRING_MAX_KEYS~) or a field in the ~--config~ file
-(~max-keys~), in that order of precedence. Empty variables are ignored, but an empty boolean is an error. For an empty list, use a comma:
+(~max-keys~), in that order of precedence. An empty variable is ignored, except that it is an error for a boolean setting. To set a list to empty, use a comma:
 ~TOKENRING_TRUSTED_CALLERS=,~. ~tokenring validate~ checks a settings file and the files that it names.
-Relative paths begin at the working directory, or at the settings file if that has ~paths-relative-to: file~.
+Relative paths begin at the working directory. If the settings file has ~paths-relative-to: file~, the paths in that file begin at its directory.
+[Concepts](../concepts.md) explains terms such as bucket, owner and replica.
 
 ` + generated.Head("Flag", "Default", "Description")
 	page = strings.ReplaceAll(page, "~", "`")
@@ -57,6 +58,9 @@ func TestGeneratedFields(t *testing.T) {
 A [limits file](../limits.md) is YAML or JSON with a list ~limits~. Each limit has a ~name~ of ` + limits.NamesAllowed + `, and
 may have a list ~overrides~, each with a ~key~. The admin API takes the same fields, and ~tokenring limits set~ has a flag for each, with ~-~ for ~_~.
 For completion in an editor, begin the file with ~# yaml-language-server: $schema=PATH/limits.schema.json~, naming [this schema](../limits.schema.json).
+
+In the column "Valid in", an override holds the values for one key, and a [plan](../plans.md) holds those for a group of customers.
+"check" means a request that defines its own limit instead of naming one.
 
 ` + generated.Head("Field", "Valid in", "Description")
 	page = strings.ReplaceAll(page, "~", "`")
@@ -80,9 +84,18 @@ func fieldDescription(f *limits.Field) string {
 func TestGeneratedCommands(t *testing.T) {
 	page := strings.ReplaceAll(`# Commands
 
-~tokenring COMMAND --help~ has examples and exit codes. Commands call the node at ~--admin~, or at ~--addr~ for ~check~, ~health~ and ~bench~. Without
-the flag, they use ~TOKENRING_ADMIN~, ~TOKENRING_HTTP~ or ~TOKENRING_GRPC~, or else the default ports on loopback. ~TOKENRING_TOKEN~ holds an
-[access token](../security.md#tokens), and ~TOKENRING_CA~ the path of a CA certificate, which enables TLS. Scripts should use ~-o json~.
+~tokenring COMMAND --help~ has examples and exit codes. Scripts should use ~-o json~.
+
+A command takes the node's address from a flag, or else from an environment variable, or else uses the default:
+
+| Commands | Flag | Variable | Default |
+|---|---|---|---|
+| ~check~, ~health~, and ~bench~ over HTTP | ~--addr~ | ~TOKENRING_HTTP~ | ~127.0.0.1:8080~ |
+| ~bench~ with another ~--protocol~ | ~--addr~ | ~TOKENRING_GRPC~ | ~127.0.0.1:8081~ |
+| All others that call a node | ~--admin~ | ~TOKENRING_ADMIN~ | ~127.0.0.1:8082~ |
+
+If the node requires an [access token](../security.md#tokens), set ~TOKENRING_TOKEN~ to the token itself. If the node uses TLS, set
+~TOKENRING_CA~ to the path of its CA certificate. To turn off a flag that takes no value, add ~=false~, as in ~--shadow=false~.
 
 `, "~", "`") + generated.Head("Command", "Purpose")
 	var flags string

@@ -35,7 +35,7 @@ func TestHelpNamesEverything(t *testing.T) {
 		const indent = "\n      --" // continuation lines have more
 		name := f.Name + " " + f.Value.Type() + " "
 		if f.NoOptDefVal != "" {
-			name = f.Name + "[=true|false] "
+			name = f.Name + " "
 		}
 		_, text, _ := strings.Cut(out.String(), indent+name)
 		text, _, _ = strings.Cut(text, indent)

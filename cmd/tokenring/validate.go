@@ -92,6 +92,12 @@ func formatOf(data []byte) (ofLimits, ofEnvoy int) {
 	return ofLimits, ofEnvoy
 }
 
+// isEmptyDocument reports whether a file has nothing but comments and white space, so that its kind is unknown.
+func isEmptyDocument(data []byte) bool {
+	root, err := input.Document(data)
+	return err == nil && root == nil
+}
+
 func validate(c *cobra.Command, format, path string) error {
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
 		return validateDirectory(c, format, path)
@@ -109,6 +115,8 @@ func validate(c *cobra.Command, format, path string) error {
 		return validateRules(c, format, path, []string{nameOf(path)}, [][]byte{data})
 	case isSettingsFile(data):
 		return validateSettings(c, format, nameOf(path), data)
+	case wrong != nil && isEmptyDocument(data):
+		wrong.Faults[0].Message += " in a limits file, tokens in a tokens file, flag names of serve in a settings file, or domain in Envoy rules"
 	case ofLimits == 0 && wrong != nil:
 		for i := range wrong.Faults {
 			if wrong.Faults[i].Field == "limits" {

@@ -76,7 +76,7 @@ func (h *history) length() int { return h.best.length() }
 func New(metrics prometheus.Registerer, log *slog.Logger) *Monitor {
 	total := prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "tokenring_repeated_refusals_total",
-		Help: "Refused checks of callers that keep sending them without the permission, from the tenth on.",
+		Help: "Checks refused because the caller lacks the permission. Counting begins at a caller's tenth refusal.",
 	})
 	metrics.MustRegister(total)
 	return &Monitor{Defined: func(string) bool { return true }, log: log, total: total, seed: maphash.MakeSeed(), sources: map[source]*history{}}

@@ -63,6 +63,21 @@ func (c *Client) Command(args string) string {
 	return "tokenring " + args
 }
 
+// onAdminHost returns the client's port on the host in TOKENRING_ADMIN. It returns "" unless the client calls its default
+// address, and the variable names another host.
+func (c *Client) onAdminHost() string {
+	admin, err := Admin.ImpliedAddr()
+	if err != nil || c.port == Admin || c.Addr != c.port.Default {
+		return ""
+	}
+	host, _, _ := net.SplitHostPort(admin) // both addresses are valid
+	defaultHost, port, _ := net.SplitHostPort(c.Addr)
+	if host == defaultHost || host == "localhost" {
+		return ""
+	}
+	return net.JoinHostPort(host, port)
+}
+
 // local reports whether the address is on this machine.
 func (c *Client) local() bool {
 	host, _, _ := net.SplitHostPort(c.Addr)

@@ -13,10 +13,28 @@ import (
 	"syscall"
 
 	"github.com/tokenring/tokenring/cmd/tokenring/internal/daemon"
+	"github.com/tokenring/tokenring/input"
 	"github.com/tokenring/tokenring/transport/apierror"
 )
 
+const setCA = "set " + daemon.CAVariable + " to its CA file. For a cluster from tokenring init, " +
+	"copy callers/ca.crt from the directory that init wrote"
+
 var errNothingListens = errors.New("nothing listens")
+
+// An OtherHostError says that nothing listens at a default address, while TOKENRING_ADMIN names another host. Commands do not
+// turn to that host unasked: health would hide a dead local node, and check and bench would consume another cluster's tokens.
+type OtherHostError struct {
+	addr string
+	Flag string // the flag and its value that call the other host, quoted for a shell
+}
+
+func (e *OtherHostError) Unwrap() error { return errNothingListens }
+
+func (e *OtherHostError) Error() string {
+	return fmt.Sprintf("%v at %s: %s names only an admin port. To call the node on that host, add %s",
+		errNothingListens, e.addr, Admin.Variable, e.Flag)
+}
 
 // ConnectionError returns an error that says why a node has not responded, and what may help.
 func (c *Client) ConnectionError(err error) error {
@@ -31,6 +49,8 @@ func (c *Client) ConnectionError(err error) error {
 	case refused && c.port == Admin && !c.local():
 		return fmt.Errorf("nothing listens at %s: check that the node runs. It opens its admin port only to its own machine, "+
 			"unless it is started with --admin :8082 and --tokens", c.Addr)
+	case refused && c.onAdminHost() != "":
+		return &OtherHostError{c.Addr, "--" + c.port.Flag + " " + input.ShellWord(c.onAdminHost())}
 	case refused:
 		return fmt.Errorf("%w at %s: start a node with tokenring serve, or %s", errNothingListens, c.Addr, other)
 	case strings.Contains(text, "signal received"): // the cause with which signal.NotifyContext cancels
@@ -47,7 +67,7 @@ func (c *Client) ConnectionError(err error) error {
 	case wrongName.MatchString(text):
 		other = "its certificate is not valid for this address: use a name or address from the certificate in --" + c.port.Flag
 	case strings.HasSuffix(strings.TrimRight(text, `"`), "EOF") && c.port == HTTP:
-		other = "if it uses TLS, set " + daemon.CAVariable + " to its CA file"
+		other = "if it uses TLS, " + setCA
 	}
 	return fmt.Errorf("request to %s failed: %w: %s", c.Addr, err, other)
 }
@@ -96,7 +116,7 @@ func (c *Client) refusal(resp Response, noRoute string) error {
 	case e.Code == "unauthenticated":
 		e.Message = Unauthenticated()
 	case e.Code == "tls_required":
-		e.Message = "this node requires TLS: set " + daemon.CAVariable + " to its CA file"
+		e.Message = "this node requires TLS: " + setCA
 	case e.Reason == apierror.UnknownAdminPath, e.Reason == apierror.UnknownClientPath:
 		e.Message = fmt.Sprintf("%s is the wrong port of the node: expected its %s port with --%s", c.Addr, c.port.Name, c.port.Flag)
 	}

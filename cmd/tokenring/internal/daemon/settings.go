@@ -201,8 +201,8 @@ var settings = []setting{
 			" lockouts of a day or longer, lose at most 2 s of usage; other limits lose the usage since the last snapshot",
 		set: func(s *Settings, v string) error { return parseDuration(&s.Snapshot, v) }},
 	{name: "protect-usage", kind: switchKind, value: "false",
-		usage: "refuse the edits, limits files and resets that would erase billed usage, that of a quota with keep_usage, unless a command" +
-			" says --discard-usage. Set it on all nodes (default false)",
+		usage: "refuse the edits, limits files and resets that would erase billed usage (the usage of a quota with keep_usage), unless a command" +
+			" has --discard-usage. Set it on all nodes (default false)",
 		set: func(s *Settings, v string) error { return setSwitch(&s.ProtectUsage, v) }},
 	{name: "forward-timeout", field: "ForwardTimeout", kind: "duration", value: durationText(nodeDefaults.ForwardTimeout),
 		usage: "how long a check waits for its key's owner or for Redis. After this timeout the response is marked degraded: a key that " +
@@ -212,8 +212,8 @@ var settings = []setting{
 		usage: "number of replicas of each bucket on other nodes, for failover: 0 or 1",
 		set:   func(s *Settings, v string) error { return parseNumber(&s.Replicas, v) }},
 	{name: "max-keys", field: "MaxKeys", kind: "number", value: strconv.Itoa(nodeDefaults.MaxKeys),
-		usage: "number of buckets that this node owns before new keys evict old ones, which resets their usage; a soft limit, which the " +
-			"node may exceed after a restart or failover, or for limits with few keys",
+		usage: "number of buckets that this node owns before new keys evict old ones, which resets their usage; the " +
+			"node may exceed this number after a restart or failover, or to keep the buckets of limits with few keys",
 		set: func(s *Settings, v string) error { return parseNumber(&s.MaxKeys, v) }},
 	{name: "max-memory", field: "MaxMemory", kind: "size",
 		usage: "memory limit of the process, such as 512MiB, or 0 for none; buckets are evicted to stay below it (default the " +
