@@ -48,7 +48,6 @@ var elsewhere = map[string]string{
 	"sudo tokenring rename": "TestProductionPage",
 	"$ tokenring gaps":      "TestGapIsClosed",
 	"tokenring probe":       "TestProbesOfTheManual TestGuideProbesARoute TestGuideInGo",
-	"sha256sum --check":     "TestPackage",
 	"helm install":          "TestInstallCommand",
 	examplePage:             "TestMakeExample",
 
