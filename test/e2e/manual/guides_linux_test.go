@@ -52,6 +52,24 @@ var elsewhere = map[string]string{
 	examplePage:             "TestMakeExample",
 
 	`export TOKENRING_CA="$PWD/callers/`: "TestProductionClients",
+
+	"old=":                  "TestHostIsReplaced TestHostIsRetired",
+	`ssh -t "$old"`:         "TestHostIsReplaced TestHostIsRetired",
+	`rm "shop-eu/ca/hosts/`: "TestHostIsReplaced TestHostIsRetired",
+	"join=":                 "TestHostIsReplaced TestHostIsRetired",
+	"tokenring usage api\ntokenring doctor\n": "TestHostIsReplaced TestHostIsRetired",
+
+	`ssh -t "${others[0]}"`:                 "TestHostIsReplaced",
+	`ssh "${others[0]}"`:                    "TestHostIsReplaced",
+	`scp -r tokenring_*.deb "shop-eu/$new"`: "TestHostIsReplaced",
+	"tokenring gaps\n":                      "TestHostIsReplaced",
+
+	"sudo mv -T": "TestLostDirectoriesAreReturned",
+
+	"tokenring init --cluster shop-eu --out new-ca": "TestCAsAreReplaced",
+	"cp ca.crt":      "TestCAsAreReplaced",
+	"cp new-ca/":     "TestCAsAreReplaced",
+	"cp shop-eu/ca/": "TestCAsAreReplaced",
 }
 
 func testedBy(b manual.Block, page string) string {
