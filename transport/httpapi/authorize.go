@@ -32,6 +32,12 @@ func (s *Server) authorize(x *exchange) error {
 	if x.checks, address, err = s.gate.AppendForGateway(x.checks, x.evidence(), x.sent, a.GatewayRequest); err != nil {
 		return err
 	}
+	if x.isAbandoned(preferDrop) {
+		// The gateway has timed out, and repeats the check on another node. This is a denial, since an error would make a
+		// gateway that still listens fail open.
+		x.denyForGateway(a.denyStatus)
+		return nil
+	}
 	res := s.decideForGateway(x, address)
 	if res.Err != nil {
 		s.complain("a gateway sent a request that is invalid, so no limit was checked", "error", res.Err)
@@ -39,13 +45,17 @@ func (s *Server) authorize(x *exchange) error {
 	}
 	x.limitHeaders(&res, false)
 	if !res.Allowed {
-		x.status = a.denyStatus
-		if x.status != 429 && x.status != 403 {
-			// JSON errors can have this status too. Clients generated from OpenAPI tell a denial from an error by its Content-Type.
-			x.mediaType = "text/plain"
-		}
+		x.denyForGateway(a.denyStatus)
 	}
 	return nil
+}
+
+func (x *exchange) denyForGateway(status int) {
+	x.status = status
+	if status != 429 && status != 403 {
+		// JSON errors can have this status too. Clients generated from OpenAPI tell a denial from an error by its Content-Type.
+		x.mediaType = "text/plain"
+	}
 }
 
 // decideForGateway decides the checks of a gateway. If they reserve tokens, it delays the response until those are due,

@@ -13,7 +13,7 @@ import (
 	"github.com/tokenring/tokenring/transport/request"
 )
 
-// Client libraries opt in to these behaviours with the header Prefer (RFC 7240), which older nodes ignore. All are off by default,
+// Clients and gateways opt in to these behaviours with the header Prefer (RFC 7240), which older nodes ignore. All are off by default,
 // since existing clients may reject unknown response fields, or half-close the connection and still expect the response.
 const (
 	preferDetails = "details"
