@@ -28,7 +28,8 @@ func (r *reader) next() (kind byte, body []byte, err error) {
 	kind, next, err := r.read(r.at)
 	if errors.Is(err, errDamaged) || errors.Is(err, errTruncated) {
 		var from int64
-		if from, err = r.resync(next); err != nil {
+		from, err = r.resync(next)
+		if err != nil {
 			return 0, nil, err
 		}
 		r.damaged = true

@@ -63,7 +63,8 @@ type checkHandler struct {
 // handle decides one message of checks, and sends the outcomes. Checks for frozen partitions continue in the background.
 func (h *checkHandler) handle(ctx context.Context, checks *peerv1.Checks) error {
 	var err error
-	if h.requests, h.errs, err = checksFromWire(checks, h.requests, h.errs); err != nil {
+	h.requests, h.errs, err = checksFromWire(checks, h.requests, h.errs)
+	if err != nil {
 		return fmt.Errorf("%w: %w", errChecks, err)
 	}
 	replies := newOutcomes()

@@ -123,7 +123,8 @@ func estimates(t *testing.T, c client, n *harness.Node) {
 	for _, used := range []int64{100, 30, 0, 2000} {
 		last = c.call("check", take)
 		r := c.settle(last, "tokens", used)
-		if total += used; r.Failure != "" || fixture.Peek(t, n, "tokens", c.key("llm")).Used != total {
+		total += used
+		if r.Failure != "" || fixture.Peek(t, n, "tokens", c.key("llm")).Used != total {
 			t.Fatalf("settling at %d: %+v, expected %d used in all", used, r, total)
 		}
 	}

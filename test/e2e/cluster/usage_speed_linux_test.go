@@ -35,7 +35,8 @@ func TestUsageOfAMillionKeys(t *testing.T) {
 		})
 		do()
 		for _, s := range l.End() {
-			if took = append(took, s.Took); s.Err != nil || s.Answer.Degraded {
+			took = append(took, s.Took)
+			if s.Err != nil || s.Answer.Degraded {
 				t.Fatalf("a caller of %s got %+v, %v", s.Asked, s.Answer, s.Err)
 			}
 		}

@@ -44,7 +44,8 @@ func TestSameBytes(t *testing.T) {
 	// An untagged tree gets the development version when none is given.
 	for i, dist := range []string{build(t, clone, run(t, "cat", filepath.Join(clone, "cmd/tokenring/version.txt"))), build(t, filepath.Join(other, "source"), "")} {
 		var err error
-		if sums[i], err = os.ReadFile(filepath.Join(dist, "SHA256SUMS")); err != nil {
+		sums[i], err = os.ReadFile(filepath.Join(dist, "SHA256SUMS"))
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

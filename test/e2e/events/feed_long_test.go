@@ -105,7 +105,8 @@ func TestFollowingWhileNodesJoin(t *testing.T) {
 	defer time.AfterFunc(harness.Slow, func() { _ = follow.Process.Kill() }).Stop()
 	got = nil
 	for scanner := bufio.NewScanner(lines); scanner.Scan(); {
-		if got = append(got, decode[event](t, scanner.Text())); len(got) == len(want) {
+		got = append(got, decode[event](t, scanner.Text()))
+		if len(got) == len(want) {
 			_ = follow.Process.Signal(os.Interrupt) // Wait reports what has become of it
 		}
 	}

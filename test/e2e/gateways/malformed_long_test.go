@@ -46,7 +46,8 @@ func (c closedSite) sweep(t *testing.T) {
 		statuses := map[int]int{}
 		status := func(size int) int {
 			if _, known := statuses[size]; !known {
-				if statuses[size] = c.send(t, build(strings.Repeat("k", size))); c.reached.Load() > 0 {
+				statuses[size] = c.send(t, build(strings.Repeat("k", size)))
+				if c.reached.Load() > 0 {
 					t.Fatalf("%s of %d bytes has reached the application", name, size)
 				}
 			}
