@@ -61,9 +61,9 @@ example: build ## Starts the example application, with plans, a login and invoic
 # Linking takes seconds, so the tests of all packages share one binary. make lint runs vet.
 TEST_BINARY := $(CURDIR)/bin/test/tokenring
 TEST = TEST_BINARY='$(TEST_BINARY)' go test -vet=off
-# The packages of -whole use the Docker engine, or download tools. The first ones in SYSTEM take longest.
-SIDE_BY_SIDE = TEST_BINARY='$(TEST_BINARY)' go run ./test/internal/testrun $(TEST_JSON) -whole '/(compose|dist|released)$$' -alone 'Million|MemoryOfWaitingBatches'
-SYSTEM = ./test/e2e/compose ./test/e2e/nemesis ./test/e2e/dist ./test/upgrade $(shell go list ./test/... | grep -vE '/simulation(/repeatable)?$$')
+# The packages of -whole download tools. The first ones in SYSTEM take longest. make test-containers runs those of compose.
+SIDE_BY_SIDE = TEST_BINARY='$(TEST_BINARY)' go run ./test/internal/testrun $(TEST_JSON) -whole '/(dist|released)$$' -alone 'Million|MemoryOfWaitingBatches'
+SYSTEM = ./test/e2e/nemesis ./test/e2e/dist ./test/upgrade $(shell go list ./test/... | grep -vE '/(simulation(/repeatable)?|compose)$$')
 # Go caches the results of the simulation and of unit tests while their code is unchanged, unless SEED is set, which may be
 # "fresh". The system tests and the simulation with the race detector always run, since they explore other schedules each time.
 CACHED = $(if $(SEED),-count=1)
@@ -90,8 +90,12 @@ test-long: ## Runs the long system tests and the long simulation: 20 minutes
 	@TEST_JSON=-json $(PARTS) test-simulation-long test-simulation-race test-system-long
 
 .PHONY: test-all
-test-all: ## Runs make test RACE=1, which has the unit tests in full and with the race detector, and make test-long
-	@$(MAKE) --no-print-directory --keep-going test test-long RACE=1
+test-all: ## Runs make test RACE=1, which has the unit tests in full and with the race detector, make test-long and make test-containers
+	@$(MAKE) --no-print-directory --keep-going test test-long test-containers RACE=1
+
+.PHONY: test-containers
+test-containers: test-binary ## Tests Dockerfile and docker-compose.yml; needs a Docker engine
+	$(TEST) $(LONG) -count=1 -timeout 30m -v ./test/e2e/compose
 
 .PHONY: test-unit test-race test-system test-system-long test-simulation test-simulation-long test-simulation-race
 test-unit:

@@ -30,6 +30,16 @@ idly() { # niceness, program, arguments...
 	setsid --wait sh -c '{ echo "$0" >/proc/self/autogroup; } 2>/dev/null; exec nice -n "$0" "$@"' "$@"
 }
 
+# Runs a command that needs a Docker engine, which no package manager can provide on every machine.
+with_docker() { # command...
+	local answer
+	if ! answer=$(docker version 2>&1 >/dev/null); then
+		echo "skipped: no Docker engine responds: $answer"
+		return 77
+	fi
+	"$@"
+}
+
 # Waits for all stages, lists them, and fails if one has failed or has left no result.
 finish() {
 	wait

@@ -19,6 +19,8 @@ func TestStagesOfCI(t *testing.T) {
 		{"beside stage a exit 1; stage b true", "b: passed|1 of 2 stages", false},
 		{`stage a false; rm "$results"`, "1 of 1 stages", false},
 		{"stage a sh -c 'exit 77'", "a: skipped", true},
+		{"docker() { false; }; stage a with_docker false", "a: skipped", true},
+		{"docker() { true; }; stage a with_docker false; stage b with_docker true", "a: FAILED|b: passed", false},
 	} {
 		out, err := exec.CommandContext(t.Context(), "bash", "-c", "source ../../.ci/stages.sh; "+c.stages+"; finish").CombinedOutput()
 		_, results, _ := strings.Cut(string(out), "== results")
