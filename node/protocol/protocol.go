@@ -26,7 +26,7 @@ const (
 	v4 = 4 // release v0.2.0
 	v5 = 5 // release v0.3.0
 	v6 = 6 // release v0.4.0
-	v7 = 7 // release v0.5.0
+	v7 = 7 // releases v0.5.0 and v0.6.0
 )
 
 // Version 3.

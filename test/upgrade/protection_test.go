@@ -24,9 +24,12 @@ var erasingFiles = map[string]string{
 	"deleted":  "limits: [{name: other, rate: 1/s}]",
 }
 
-const lastWithoutProtection = "1a945fd"
+const (
+	lastWithoutProtection = "1a945fd"
+	firstWithProtection   = "3f8ebd6e"
+)
 
-// An invoicedCluster runs a release without --protect-usage, or this version with it.
+// An invoicedCluster runs this version with --protect-usage, or a release, which has it only if the flags say so.
 type invoicedCluster struct {
 	*harness.Cluster
 	t    *testing.T
@@ -155,6 +158,39 @@ func TestReleasedRollbackOfProtection(t *testing.T) {
 			}
 		}
 	})
+}
+
+// What a release has protected stays so, and counted_since stays, through an upgrade, a rollback, and a full restart with a wrong file.
+func TestReleasedProtectionAndCountedSince(t *testing.T) {
+	for _, commit := range released.Since(t, firstWithProtection) {
+		t.Run(commit, func(t *testing.T) {
+			fixture.InBothBackends(t, func(t *testing.T, flags []string) {
+				c := startInvoiced(t, commit, 3, append(flags, "--protect-usage")...)
+				since := fixture.ExportUsage(t, c.Nodes()[0], "api").CountedSince
+				verify := func(n *harness.Node) {
+					c.bill(n)
+					c.wantNoFaults()
+					if got := fixture.ExportUsage(t, n, "api").CountedSince; got.IsZero() || !got.Equal(since) {
+						t.Errorf("%s counts since %v, and the release since %v", n.ID, got, since)
+					}
+				}
+				for _, program := range []string{"", harness.Released(t, commit)} {
+					for _, n := range c.Nodes() {
+						n.Leave()
+						c.start(program, n)
+						verify(n)
+					}
+				}
+				for _, n := range c.Nodes() {
+					n.Leave()
+				}
+				c.writeFile(erasingFiles["period"])
+				c.start("", c.Nodes()...)
+				c.refuseAndRestore()
+				verify(c.Nodes()[0])
+			})
+		})
+	}
 }
 
 // The first release with --data has no keep_usage. Its usage is protected once the quota gets that field.

@@ -27,15 +27,19 @@ func TestReleasedPrograms(t *testing.T) {
 	// charges to outlast their timeout.
 	selections := map[string][]string{
 		"72a1f5d": {"-k", "*Arguments*", "-k", "*Async.test_[!s]*", "-k", "*several*", "-k", "*Sync.test_[!n]*"},
-		"1a945fd": nil,
+		"1a945fd": nil, "3f8ebd6e": nil,
 	}
 	for commit, selection := range selections {
 		t.Run(commit, func(t *testing.T) {
 			n, dir := startNode(t), t.TempDir()
-			must(t, os.CopyFS(dir, os.DirFS(filepath.Join(released.Source(t, commit), "test/clients/testdata"))))
-			// v0.5.0 expects an error from a pause in an outage. That was a fault under every policy but this one.
-			replaceIn(t, filepath.Join(dir, "python_test.py"), `both = FakeClient({"tokens": 10}`, `both = FakeClient({"tokens": 10}, on_failure="raise"`)
-			replaceIn(t, filepath.Join(dir, "nodejs_test.mjs"), `{ tokens: 10 }, logger }), both`, `{ tokens: 10 }, logger, onFailure: "throw" }), both`)
+			if commit == "3f8ebd6e" {
+				must(t, os.CopyFS(dir, os.DirFS(filepath.Join(released.Source(t, commit), "test/e2e/clients/testdata"))))
+			} else {
+				must(t, os.CopyFS(dir, os.DirFS(filepath.Join(released.Source(t, commit), "test/clients/testdata"))))
+				// v0.5.0 expects an error from a pause in an outage. That was a fault under every policy but this one.
+				replaceIn(t, filepath.Join(dir, "python_test.py"), `both = FakeClient({"tokens": 10}`, `both = FakeClient({"tokens": 10}, on_failure="raise"`)
+				replaceIn(t, filepath.Join(dir, "nodejs_test.mjs"), `{ tokens: 10 }, logger }), both`, `{ tokens: 10 }, logger, onFailure: "throw" }), both`)
+			}
 			p := packages.Linked(t, dir, "fastapi", "httpx", "flask", "django")
 			p.Env = append(p.Env, "NODE=http://"+n.HTTP)
 			python := append([]string{p.Python, "python_test.py"}, selection...)

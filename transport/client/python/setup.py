@@ -15,7 +15,7 @@ def source_digest() -> str:
     return digest.hexdigest()[:12]
 
 
-VERSION = f"0.6.0.dev0+{source_digest()}"  # `make clients` sets that of the release
+VERSION = f"0.7.0.dev0+{source_digest()}"  # `make clients` sets that of the release
 
 # In a clone, the default directory would keep files of the commit that was installed before.
 with tempfile.TemporaryDirectory() as scratch:
