@@ -139,12 +139,11 @@ func (r *Resolver) walk(o origin, forwardedFor []string) origin {
 }
 
 // parseEntry reads an address as proxies write it: alone, in brackets, or with a colon and a port. The port
-// may be missing after its colon.
+// may be missing after its colon, unless it follows an IPv6 address without brackets, as CloudFront sends it.
 func parseEntry(s string) (netip.Addr, bool) {
 	if addr, err := netip.ParseAddr(s); err == nil {
 		return normalize(addr), true
 	}
-	// Several colons without brackets are an IPv6 address, which was tried above.
 	host, port := s, ""
 	if colon := strings.LastIndexByte(s, ':'); colon > strings.LastIndexByte(s, ']') {
 		host, port = s[:colon], s[colon+1:]
@@ -154,5 +153,6 @@ func parseEntry(s string) (netip.Addr, bool) {
 		inner, bracketed = strings.CutSuffix(inner, "]")
 	}
 	addr, err := netip.ParseAddr(inner)
-	return normalize(addr), err == nil && bracketed == addr.Is6() && strings.Trim(port, "0123456789") == ""
+	wellFormed := bracketed == addr.Is6() || !bracketed && port != ""
+	return normalize(addr), err == nil && wellFormed && strings.Trim(port, "0123456789") == ""
 }

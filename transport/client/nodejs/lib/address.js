@@ -6,7 +6,7 @@ const { isIPv4, isIPv6 } = require("node:net");
 /** @typedef {{bits: 32 | 128, value: bigint}} Address */
 /** @typedef {Address & {prefix: number}} Network */
 
-const WITH_PORT = /^(?:\[(.*:.*)\]|([^:]*))(?::[0-9]*)?$/s;
+const WITH_PORT = /^(?:\[(.*:.*)\]|([^:]*))(?::[0-9]*)?$|^(.*):[0-9]+$/s;
 const TOKEN = /"(?:\\.|[^"\\])*"|./gs; // a quoted string, or one character
 
 class Proxies {
@@ -72,7 +72,7 @@ function addressOf(text) {
  */
 function entryOf(text) {
   const match = WITH_PORT.exec(text);
-  return addressOf(text) ?? (match && addressOf(match[1] ?? match[2]));
+  return addressOf(text) ?? (match && addressOf(match[1] ?? match[2] ?? match[3]));
 }
 
 /** @param {string} text @returns {Network} */

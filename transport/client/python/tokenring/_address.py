@@ -12,7 +12,7 @@ from ._errors import log
 
 Address = IPv4Address | IPv6Address
 
-_WITH_PORT = re.compile(r"(?:\[(?P<v6>.*:.*)\]|(?P<v4>[^:]*))(?::[0-9]*)?", re.DOTALL)
+_WITH_PORT = re.compile(r"(?:\[(?P<v6>.*:.*)\]|(?P<v4>[^:]*))(?::[0-9]*)?|(?P<bare>.*):[0-9]+", re.DOTALL)
 _TOKEN = re.compile(r'"(?:\\.|[^"\\])*"|.', re.DOTALL)  # a quoted string, or one character
 
 
@@ -92,7 +92,7 @@ def _entry(text: str) -> Address | None:
     if address := _address(text):
         return address
     match = _WITH_PORT.fullmatch(text)
-    return _address(match["v6"] or match["v4"]) if match else None
+    return _address(match["v6"] or match["v4"] or match["bare"] or "") if match else None
 
 
 def _split(text: str, separator: str) -> list[str]:
