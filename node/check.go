@@ -142,6 +142,7 @@ type Answer struct {
 	Colocated    bool             // the limit has colocate_with: see Node.ColocateWith
 	withheld     bool             // nothing was taken, because another limit of the same check has denied it
 	undoPurpose  fallback.Purpose // with Degraded: where the tokens were counted, and so where a rollback must refund them
+	owed         bool             // the take is queued for its owner, and Period is the one in which it will count
 	unenforced   bool             // the caller ignores a denial: see Check.Unenforced
 	settles      bool             // the check charges for a request that was already served: see Check.Settles
 	metered      bool             // the quota has counted the tokens even if it had too few: see limits.Rule.Metered

@@ -241,6 +241,10 @@ func (n *Node) writeVerdict(u *undecidedTake, d fallback.Decision, v fallback.Ve
 	if d.Owes(v) {
 		refused := isRefusedWrite(u.err) || u.err == bucket.ErrFull
 		n.owed.OweAs(*u.take, refused && d.By == fallback.Share)
+		if u.Billed && u.Op == bucket.OpTake { // the period tells the caller that the take will count, so that it may refund it
+			a.Period = periodOf(u.take, n.now())
+			a.owed = true
+		}
 	}
 	if d.Release {
 		release := *u.take
