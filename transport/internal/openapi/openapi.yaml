@@ -317,7 +317,9 @@ paths:
       operationId: renewLease
       tags: [client]
       summary: Renew a lease
-      description: Holds the slots of the lease for another `hold` duration.
+      description: |
+        Holds the slots of the lease for another `hold` duration. With the header `Prefer: release-on-close`, the response is delayed for 10 s,
+        and the lease is released if the connection ends meanwhile.
       security: []
       responses: &leaseResponses
         "200": {$ref: "#/components/responses/OK"}
@@ -1289,7 +1291,7 @@ components:
         banned: {type: boolean, description: Present and true if the key is banned.}
         plan: {type: string, description: "The plan that applied, if any."}
         used: {type: integer, format: int64, description: Tokens of a quota used in this period. It can exceed `burst` after a charge.}
-        period: {type: string, description: "Opaque ID of the quota period, for a later refund."}
+        period: {type: string, description: "Opaque ID of the quota period, for a later refund. A degraded response has it only if the check will count."}
         lease: {type: string, description: "Releases or renews the slot of a concurrency limit. It contains the key, so keep it private."}
     Decision:
       type: object
