@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 
 	"github.com/tokenring/tokenring/transport/client"
 )
@@ -59,6 +60,40 @@ func TestOnlyADenialThatReachesTheClientIsNotBilled(t *testing.T) {
 		for key, served := range map[string]int64{"batch": 5, "192.0.2.1": 4} {
 			if a, err := c.Check(t.Context(), client.Check{Limit: "monthly", Key: key, Look: true}); err != nil || a.Used != served {
 				t.Errorf("%s: %d are billed, expected %d: %v", key, a.Used, served, err)
+			}
+		}
+	})
+}
+
+func TestInterceptorsRefundOnlyTheirOwnRefusal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, port := nodeWith(t, saasLimits)
+		c, info := client.NewLocal(port, client.Config{}), &grpc.UnaryServerInfo{FullMethod: "/shop/Export"}
+		refuse := func(ctx context.Context, info *grpc.UnaryServerInfo) error {
+			tooMuch := func(_ context.Context, _ string, check *client.Check) bool {
+				check.Key, check.Cost = "k", 1000
+				return true
+			}
+			_, err := c.UnaryInterceptor(client.GRPCConfig{Limit: "hourly", Choose: tooMuch})(ctx, nil, info, nil)
+			return err
+		}
+		for key, handler := range map[string]func(context.Context) error{
+			"denied subcall": func(ctx context.Context) error { return refuse(ctx, &grpc.UnaryServerInfo{FullMethod: "/shop/Mail"}) },
+			"own error": func(ctx context.Context) error {
+				return status.Error(status.Code(refuse(ctx, info)), "some were sent")
+			},
+			"own refund": func(ctx context.Context) error {
+				_, _ = c.Check(ctx, client.Check{Limit: "monthly", Key: "own refund", Cost: 1})
+				_, _ = c.Check(ctx, client.Check{Limit: "monthly", Key: "own refund", Cost: -1})
+				return refuse(ctx, info)
+			},
+		} {
+			choose := func(_ context.Context, _ string, check *client.Check) bool { check.Key = key; return true }
+			_, err := c.UnaryInterceptor(client.GRPCConfig{Limit: "monthly", Choose: choose})(t.Context(), nil, info,
+				func(ctx context.Context, _ any) (any, error) { return nil, handler(ctx) })
+			a, _ := c.Check(t.Context(), client.Check{Limit: "monthly", Key: key, Look: true})
+			if status.Code(err) != codes.ResourceExhausted || a.Used != 1 {
+				t.Errorf("%s: %v, and %d are billed, expected 1", key, err, a.Used)
 			}
 		}
 	})

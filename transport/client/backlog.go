@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -21,8 +20,6 @@ var (
 
 // A backlog keeps the charges, refunds and releases that were not sent during an outage, until a node responds again.
 type backlog struct {
-	announced atomic.Bool // the warning about the backlog has been logged since the backlog was last empty
-
 	mu         sync.Mutex // guards what follows; not held while sending
 	entries    []deferred
 	sending    *Check // the charge that is being sent, and is no longer in entries
@@ -31,17 +28,18 @@ type backlog struct {
 }
 
 type deferred struct {
-	send   func() (sent bool) // logs its own failure
-	loss   string             // what to log if it is never sent
-	charge *Check             // nil for a refund or a release
+	send   func(kept bool) (sent bool) // logs its own failure, and its success if it was kept
+	loss   string                      // what to log if it is never sent
+	what   string                      // describes a charge or refund; "" for a release
+	charge *Check                      // nil for a refund or a release
 }
 
 // postpone adds an operation to the backlog, or logs its loss.
 func (c *Client) postpone(d deferred) {
 	if err := c.backlog.add(d); err != nil {
 		c.log.Error(d.loss, "error", err)
-	} else if !c.backlog.announced.Swap(true) {
-		c.log.Warn("charges, refunds and releases are kept until a node responds. They are lost if the process exits without Close")
+	} else if d.what != "" { // each one is logged, since the process may end without Close
+		c.log.Error(d.what + " is not counted yet. It is kept until a node responds, and lost if the process ends first")
 	}
 }
 
@@ -124,10 +122,9 @@ func (c *Client) deliverBacklog(ctx context.Context) {
 	for ctx.Err() == nil {
 		d, ok := c.backlog.next()
 		if !ok {
-			c.backlog.announced.Store(false)
 			return
 		}
-		if !d.send() {
+		if !d.send(true) {
 			c.backlog.putBack(d)
 			return
 		}
@@ -149,7 +146,7 @@ func (c *Client) awaitReconnect(ctx context.Context) {
 			if l.Up() && !c.breaker.open.Load() {
 				return
 			}
-			l.conn.ResetConnectBackoff()
+			l.conn.chosen().ResetConnectBackoff()
 		}
 	}
 }
@@ -178,7 +175,7 @@ func (c *Client) endBacklog(ctx context.Context) {
 
 // settle sends a charge or refund, or adds it to the backlog during an outage. Errors are only logged.
 func (c *Client) settle(check Check) {
-	if d := c.deferSettlement(check); c.overtakes(&check) || !d.send() {
+	if d := c.deferSettlement(check); c.overtakes(&check) || !d.send(false) {
 		c.postpone(d)
 	}
 }
@@ -190,12 +187,15 @@ func (c *Client) deferSettlement(check Check) deferred {
 	if !check.onlyRefunds() {
 		charge = &check
 	}
-	loss := check.describeSettlement() + " was not counted"
-	return deferred{loss: loss, charge: charge, send: func() bool {
+	what := check.describeSettlement()
+	loss := what + " was not counted"
+	return deferred{what: what, loss: loss, charge: charge, send: func(kept bool) bool {
 		answers := make([]Answer, 1)
 		o := c.ask(context.Background(), time.Now(), []Check{check}, answers)
 		if err := answers[0].Err; err != nil {
 			c.log.Error(loss, "error", err)
+		} else if kept && len(o.open) == 0 {
+			c.log.Warn(what + " is counted now")
 		}
 		return len(o.open) == 0 || len(o.lost) > 0
 	}}

@@ -10,7 +10,7 @@ func TestBacklogKeepsItsOrderAfterAFailure(t *testing.T) {
 	c := newClient(Config{Logger: slog.New(slog.DiscardHandler)})
 	var attempts []string
 	for _, name := range []string{"charge", "refund"} {
-		c.postpone(deferred{send: func() bool {
+		c.postpone(deferred{send: func(bool) bool {
 			attempts = append(attempts, name)
 			return len(attempts) > 1
 		}})

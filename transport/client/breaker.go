@@ -100,7 +100,7 @@ func (c *Client) startProbe(l *link) {
 func (l *link) probe(ctx context.Context, timeout time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	_, err := healthv1.NewHealthClient(l.conn).Check(ctx, &healthv1.HealthCheckRequest{})
+	_, err := healthv1.NewHealthClient(l.conn.chosen()).Check(ctx, &healthv1.HealthCheckRequest{})
 	code := status.Code(err)
 	return code != codes.Unavailable && code != codes.DeadlineExceeded && code != codes.Canceled
 }

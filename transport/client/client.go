@@ -217,7 +217,7 @@ type Client struct {
 	quotas     quotas
 	turns      turns
 	pacer      pacer
-	cancelled  cancellations
+	refunded   ownRefunds
 	waiting    waitlist.List
 	started    atomic.Bool
 	closed     atomic.Bool
@@ -356,6 +356,9 @@ func (c *Client) decide(ctx context.Context, checks []Check, answers []Answer) e
 	}
 	if slices.ContainsFunc(checks, func(check Check) bool { return check.settles() }) {
 		ctx = context.WithoutCancel(ctx)
+		for i := range checks {
+			c.refunded.note(&checks[i])
+		}
 	}
 	c.repeatHeldPauses(ctx, checks)
 	begin := time.Now()

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"strings"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -45,8 +46,8 @@ type GRPCConfig struct {
 // defined, they are too old for costs or this service is no trusted caller, it passes with Allow
 // and fails with UNAVAILABLE otherwise.
 //
-// If the call fails because a later interceptor of this package refuses it, the quotas of this check are refunded. Its rates and
-// windows stay counted, unless Counts says otherwise.
+// If the call fails with the error of a later interceptor of this package, the quotas of this check are refunded, unless the program
+// has refunded them itself. Its rates and windows stay counted, unless Counts says otherwise.
 //
 // It panics if config.Limit cannot be the name of a limit.
 func (c *Client) UnaryInterceptor(config GRPCConfig) grpc.UnaryServerInterceptor {
@@ -61,11 +62,8 @@ func (c *Client) UnaryInterceptor(config GRPCConfig) grpc.UnaryServerInterceptor
 			return handler(ctx, req)
 		}
 		defer admitted.release()
-		if admitted.hasQuota() {
-			ctx = admitted.attach(ctx)
-		}
 		response, err := handler(ctx, req)
-		config.count(admitted, err)
+		config.count(admitted, info.FullMethod, err)
 		return response, err
 	}
 }
@@ -83,30 +81,30 @@ func (c *Client) StreamInterceptor(config GRPCConfig) grpc.StreamServerIntercept
 			return handler(srv, stream)
 		}
 		defer admitted.release()
-		if admitted.hasQuota() {
-			stream = streamWithContext{stream, admitted.attach(stream.Context())}
-		}
 		err = handler(srv, stream)
-		config.count(admitted, err)
+		config.count(admitted, info.FullMethod, err)
 		return err
 	}
 }
 
-type streamWithContext struct {
-	grpc.ServerStream
-	ctx context.Context
+// A refusedCall is the error with which an interceptor refuses a call.
+type refusedCall struct {
+	status *status.Status
+	method string
 }
 
-func (s streamWithContext) Context() context.Context { return s.ctx }
+func (r refusedCall) Error() string              { return r.status.Err().Error() }
+func (r refusedCall) GRPCStatus() *status.Status { return r.status }
+func (r refusedCall) Unwrap() error              { return r.status.Err() }
 
 // count refunds the check of a finished call if Counts rejects its status code, or only the quotas if a later
-// interceptor has refused the call. err is the handler's result.
-func (config GRPCConfig) count(admitted *admission, err error) {
-	code := status.Code(err)
-	counts := config.Counts == nil || config.Counts(code)
-	// UNAUTHENTICATED is a failed login. Like a success, it uses up quota even if a later interceptor has reported a refusal.
-	served := code == codes.OK || code == codes.Unauthenticated
-	admitted.responded(counts, admitted.refused.Load() && !served)
+// interceptor has refused the call. err is the handler's result. A refusal of another method is that of a call which the handler has made.
+func (config GRPCConfig) count(admitted *admission, method string, err error) {
+	if config.Counts != nil && !config.Counts(status.Code(err)) {
+		admitted.refundAll()
+	} else if refused, ok := errors.AsType[refusedCall](err); ok && refused.method == method {
+		admitted.refundQuotas()
+	}
 }
 
 // guardCall runs guard for a gRPC call. The admission is nil if Choose skips the call.
@@ -136,5 +134,5 @@ func (c *Client) guardCall(
 			s = detailed
 		}
 	}
-	return nil, s.Err()
+	return nil, refusedCall{s, method}
 }

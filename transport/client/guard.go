@@ -55,10 +55,9 @@ func (c *Client) guard(ctx context.Context, check Check, address string, set fun
 		}
 	}
 	if refused := c.refusalOf(ctx, &a, err, set); refused != nil {
-		noteRefusal(ctx)
 		return nil, refused
 	}
-	return &admission{client: c, check: &check, answer: &a, release: c.keep(&check, &a)}, nil
+	return &admission{client: c, check: &check, answer: &a, checked: time.Now(), release: c.keep(&check, &a)}, nil
 }
 
 // defaultKeys replaces empty keys with the client's address. A node would use the address of this service, so all

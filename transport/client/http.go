@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"net/netip"
 	"strings"
-	"unsafe"
 
 	"github.com/tokenring/tokenring/transport/identity"
 )
@@ -42,8 +41,8 @@ type HTTPConfig struct {
 // Fail. If the nodes refuse to check it, because its limit is not defined, they are too old for costs or this service is
 // not a trusted caller, it passes with Allow and gets 503 otherwise.
 //
-// If the response is the refusal of a later middleware of this package, the quotas of this check are refunded. Its rates and
-// windows stay counted, unless Counts says otherwise.
+// If the response is the refusal of a later middleware of this package, the quotas of this check are refunded, unless the program
+// has refunded them itself. Its rates and windows stay counted, unless Counts says otherwise.
 //
 // It panics if config.Limit cannot be the name of a limit.
 func (c *Client) Middleware(config HTTPConfig) func(http.Handler) http.Handler {
@@ -63,24 +62,33 @@ func (c *Client) Middleware(config HTTPConfig) func(http.Handler) http.Handler {
 				return
 			}
 			defer admitted.release()
-			responded := func(counts bool) { admitted.responded(counts, admitted.hasQuota() && isRefusal(w.Header())) }
-			if config.Counts == nil {
+			if config.Counts == nil && !admitted.hasQuota() {
 				next.ServeHTTP(w, r)
-				responded(true)
 				return
 			}
-			serveCounting(next, w, r, func(status int) { responded(config.Counts(status)) })
+			refusedLater := false
+			serveCounting(next, w, r, func(status int) {
+				if config.Counts != nil && !config.Counts(status) {
+					admitted.refundAll()
+				} else {
+					refusedLater = isRefusal(w.Header(), status)
+				}
+			})
+			if refusedLater {
+				admitted.refundQuotas()
+			}
 		})
 	}
 }
 
-// refusalType is the Content-Type of a refusal. isRefusal recognizes a refusal by the address of this string's bytes,
-// even if middleware has copied the headers. A context value would not work: subrequests would inherit it, and it needs
-// a copy of the request, which hides the route and the parsed form from outer middleware.
-var refusalType = strings.Clone("application/json")
+// refusalType is the Content-Type of each refusal. A response is a refusal only if its headers have this very slice when its status is
+// written, so no handler or upstream can send one. A context value would not do: subrequests would inherit it, and it needs a copy of
+// the request, which hides the route and the parsed form from outer middleware.
+var refusalType = []string{"application/json"}
 
-func isRefusal(h http.Header) bool {
-	return unsafe.StringData(h.Get("Content-Type")) == unsafe.StringData(refusalType)
+func isRefusal(h http.Header, status int) bool {
+	values := h["Content-Type"]
+	return status >= http.StatusBadRequest && len(values) == 1 && &values[0] == &refusalType[0]
 }
 
 // setHeader sets a header. Each of several middlewares adds its limits to RateLimit and RateLimit-Policy, the innermost first.
@@ -111,7 +119,7 @@ func (r *refusal) write(w http.ResponseWriter) {
 		} `json:"error"`
 	}
 	body.Error.Code, body.Error.Message = r.code, r.message
-	w.Header().Set("Content-Type", refusalType)
+	w.Header()["Content-Type"] = refusalType
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(r.http)
 	_ = json.NewEncoder(w).Encode(body) // fails when the client has gone

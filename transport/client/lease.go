@@ -79,7 +79,7 @@ func (c *Client) endLease(
 		if hasAlternative(links, tried, l) {
 			attempt, stop = context.WithTimeout(ctx, c.timeout/4) // leaves time to ask other nodes
 		}
-		_, err = end(remote{tokenringv1.NewLeaseClient(l.conn)}, attempt, m)
+		_, err = end(remote{tokenringv1.NewLeaseClient(l.conn.chosen())}, attempt, m)
 		stop()
 		if code := status.Code(err); code != codes.Unavailable && code != codes.DeadlineExceeded {
 			if code != codes.Canceled {
@@ -151,14 +151,14 @@ func (c *Client) awaitHolders(ctx context.Context) {
 
 // release releases a lease now or after an outage, and logs a failure.
 func (c *Client) release(lease, loss string) {
-	if d := c.deferRelease(lease, loss); !d.send() {
+	if d := c.deferRelease(lease, loss); !d.send(false) {
 		c.postpone(d)
 	}
 }
 
 // deferRelease returns a backlog entry that releases the lease after an outage. Releasing a lease twice is harmless.
 func (c *Client) deferRelease(lease, loss string) deferred {
-	return deferred{loss: loss, send: func() bool {
+	return deferred{loss: loss, send: func(bool) bool {
 		err := c.endLease(context.Background(), lease, leaser.Release)
 		if errors.Is(err, errOutage) {
 			return false

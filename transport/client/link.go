@@ -49,7 +49,7 @@ type link struct {
 	client  *Client
 	addr    string
 	ip      netip.Addr // set if the host name has several addresses
-	conn    *grpc.ClientConn
+	conn    *connection
 	slow    atomic.Bool // its last call or probe has taken a quarter of the timeout or more
 	probing atomic.Bool
 	retired atomic.Bool // the host name no longer resolves to this address
@@ -72,7 +72,7 @@ type trouble struct {
 }
 
 func (c *Client) newLink(addr string, dial []grpc.DialOption) (*link, error) {
-	conn, err := grpc.NewClient(addr, append([]grpc.DialOption{
+	conn, err := newConnection(addr, min(c.timeout/4, time.Second), append([]grpc.DialOption{
 		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(codec.New())),
 		// With windows of a fixed size, the library sends no pings to measure the connection.
 		grpc.WithStaticStreamWindowSize(window), grpc.WithStaticConnWindowSize(window),
@@ -83,7 +83,7 @@ func (c *Client) newLink(addr string, dial []grpc.DialOption) (*link, error) {
 			},
 			MinConnectTimeout: time.Second,
 		}),
-	}, dial...)...)
+	}, dial...))
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", addr, err)
 	}
@@ -210,7 +210,8 @@ func (l *link) hear() {
 func (l *link) fail(err error) { l.last.Store(&trouble{time.Since(l.born), err}) }
 
 func (l *link) open(ctx context.Context) (*stream, error) {
-	s, err := tokenringv1.NewRateLimitServiceClient(l.conn).CheckStream(ctx)
+	l.conn.choose(ctx)
+	s, err := tokenringv1.NewRateLimitServiceClient(l.conn.chosen()).CheckStream(ctx)
 	if err != nil {
 		if ctx.Err() != nil {
 			err = errSlow

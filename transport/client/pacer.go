@@ -19,11 +19,11 @@ type pacer struct {
 
 // lastSeen is the client's estimate of a bucket, from the latest responses of the nodes.
 type lastSeen struct {
-	burst      int64         // tokens in a full bucket; 0 if unknown; -1 if the key is unlimited or the limit is not enforced
-	fill       time.Duration // time to refill an empty bucket, or Never
-	full       time.Time     // when the bucket is full again
-	site       string        // the limit's colocate_with, or else its name; only limits with the same site can reserve together
-	neverLocks bool
+	burst  int64         // tokens in a full bucket; 0 if unknown; -1 if the key is unlimited or the limit is not enforced
+	fill   time.Duration // time to refill an empty bucket, or Never
+	full   time.Time     // when the bucket is full again
+	site   string        // the limit's colocate_with, or else its name; only limits with the same site can reserve together
+	answer Answer        // the latest that was not degraded
 }
 
 // learn records how fast each bucket in an answer refills, and how full it is.
@@ -35,11 +35,24 @@ func (p *pacer) learn(c *Check, a *Answer) {
 	}
 }
 
-// mayLock reports whether a denial could lock the key out. It assumes so until responses show that none of the limits has a lockout.
-func (p *pacer) mayLock(ids []rateID) bool {
+// recall returns the latest answers for the limits of a check as one answer, or false if there is none for one of them.
+func (p *pacer) recall(c *Check) (Answer, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return slices.ContainsFunc(ids, func(id rateID) bool { return p.buckets[id] == nil || !p.buckets[id].neverLocks })
+	parts := make([]Answer, c.size())
+	for i := range parts {
+		b := p.buckets[c.rateAt(i)]
+		if b == nil || b.answer.Node == "" {
+			return Answer{}, false
+		}
+		parts[i] = b.answer
+	}
+	a := parts[0]
+	a.canPause = slices.ContainsFunc(parts, func(part Answer) bool { return part.canPause })
+	if len(c.Limits) > 0 {
+		a.results = &parts
+	}
+	return a, true
 }
 
 // isPossible reports whether earlier answers show that a check can be allowed: its limits are colocated, and no cost exceeds
@@ -139,7 +152,7 @@ func (p *pacer) update(id rateID, a *Answer) *lastSeen {
 	}
 	b.site = cmp.Or(a.colocateWith, id.limit)
 	if !a.Degraded {
-		b.neverLocks = !a.hasLockout
+		b.answer = *a
 	}
 	switch {
 	case a.ShadowDenied:

@@ -128,9 +128,9 @@ func TestAbandonedReservationInsideAPauseStaysUnused(t *testing.T) {
 		if _, err := c.WaitCheck(t.Context(), hasty); !errors.Is(err, client.ErrWaitTooLong) || time.Since(begin) > 0 {
 			t.Errorf("a caller that cannot wait for the pause: %v after %v", err, time.Since(begin))
 		}
-		// This caller checks once before it has outlived the cancelled one. Then it reserves and peeks.
-		if got := timesOf(t, c, call(100))[0]; got != 2490 || w.checks.Load() != 4 {
-			t.Errorf("a start after %d ms with %d checks, expected 2490 with 4", got, w.checks.Load())
+		// This caller reserves and peeks.
+		if got := timesOf(t, c, call(100))[0]; got != 2490 || w.checks.Load() != 3 {
+			t.Errorf("a start after %d ms with %d checks, expected 2490 with 3", got, w.checks.Load())
 		}
 	})
 }

@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
+	"time"
 )
 
 // Settle corrects a check whose cost was an estimate: it charges or refunds the difference to the tokens that were used.
@@ -13,9 +15,9 @@ import (
 //
 // Each limit of an answer can be settled once. Calls with the same answer must not run concurrently.
 //
-// If no node has received the check, all that was used is charged. Any other check with Answer.Degraded may have been counted,
-// so only usage beyond its cost is charged. Settle returns the answer to its charge or refund. If nothing is due, it
-// returns the limit's part of the original answer.
+// If no node has received the check, all that was used is charged. Any other check with Answer.Degraded has counted if it has a Period.
+// Without one that is not known, so only usage beyond its cost is charged, and the doubt is logged. Settle returns the answer to its
+// charge or refund. If nothing is due, it returns the limit's part of the original answer.
 func (c *Client) Settle(ctx context.Context, check Check, a *Answer, limit string, used int64) (Answer, error) {
 	at := max(slices.Index(check.Limits, limit), 0)
 	parts := check.partsOf(a)
@@ -35,6 +37,9 @@ func (c *Client) Settle(ctx context.Context, check Check, a *Answer, limit strin
 	part, due := parts[at], used-check.costAt(at)
 	if a.undelivered.isSet() {
 		due = used
+	} else if part.Degraded && part.Period == "" {
+		c.log.Error(fmt.Sprintf("the usage of %s may be wrong: %d were used, and its estimate of %d is degraded, so it may or may not have been counted",
+			check.limitAt(at), used, check.costAt(at)))
 	}
 	if due == 0 || due < 0 && !part.tookTokens() {
 		return part, nil
@@ -53,6 +58,36 @@ func (c *Client) Settle(ctx context.Context, check Check, a *Answer, limit strin
 	// need that, since quotas have no reservations.
 	settlement.Charge = settlement.Period == ""
 	return c.Check(ctx, settlement)
+}
+
+// mostRefunded bounds the buckets that ownRefunds remembers.
+const mostRefunded = 4096
+
+// ownRefunds has the time at which the program has last refunded each bucket. An automatic refund of the same request would be a second one.
+type ownRefunds struct {
+	mu    sync.Mutex
+	times map[bucketID]time.Time
+}
+
+func (o *ownRefunds) note(check *Check) {
+	if check.sign() >= 0 {
+		return
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.times == nil {
+		o.times = map[bucketID]time.Time{}
+	}
+	makeRoom(o.times, mostRefunded)
+	for i := range check.size() {
+		o.times[check.bucketAt(i)] = time.Now()
+	}
+}
+
+func (o *ownRefunds) last(id bucketID) time.Time {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.times[id]
 }
 
 // refund gives back the tokens that an allowed check has certainly taken. It does not release slots of concurrency limits.

@@ -44,9 +44,7 @@ func (c *Client) WaitN(ctx context.Context, limit, key string, n int64) error {
 //
 // It returns an error at once, and takes nothing, if ctx is done, if a cost exceeds its burst ([ErrNever]), or if the wait
 // would pass the deadline or check.MaxWait ([ErrWaitTooLong]). If ctx ends during the sleep, it returns the error of ctx.
-// The reservation is not refunded then, but its start time goes to a later call of this client whose costs it covers. For a
-// minute, calls also reserve only half as far ahead as the cancelled one has waited, until they have waited longer themselves.
-// A call with a deadline does so only after three such cancellations.
+// The reservation is not refunded then, but its start time goes to a later call of this client whose costs it covers.
 //
 // Quotas, windows and concurrency limits have no reservations, and get an [*Error]. So do several limits that are not
 // colocated, in Redis mode, or on nodes that are too old.
@@ -73,7 +71,7 @@ func (c *Client) WaitCheck(ctx context.Context, check Check) (Answer, error) {
 	case check.MaxWait < 0:
 		return Answer{}, &Error{invalidArgument, fmt.Sprintf("MaxWait: %v is negative: expected a duration, or 0 for no bound", check.MaxWait)}
 	}
-	w := waiter{c: c, check: check, ids: ratesOf(&check), bounded: ctx, began: time.Now()}
+	w := waiter{c: c, check: check, ids: ratesOf(&check), bounded: ctx}
 	if check.MaxWait > 0 {
 		var cancel context.CancelFunc
 		w.bounded, cancel = context.WithTimeout(ctx, check.MaxWait)
@@ -81,9 +79,6 @@ func (c *Client) WaitCheck(ctx context.Context, check Check) (Answer, error) {
 	}
 	for {
 		a, err := w.waitOnce(ctx)
-		if w.queued && errors.Is(err, context.Canceled) {
-			c.cancelled.add(w.ids, time.Since(w.began))
-		}
 		// Reserve again if the start falls in a pause, since the vendor would only respond with another 429.
 		if err != nil || !time.Now().Before(c.pauses.earliestStart(&check)) {
 			return a, err
@@ -98,7 +93,6 @@ func (w *waiter) waitOnce(ctx context.Context) (Answer, error) {
 	if err != nil {
 		return a, err
 	}
-	w.queued = w.queued || a.Wait > 0
 	if w.ticket == nil && a.Wait > 0 {
 		line, costs := w.line(&a)
 		w.ticket = w.c.waiting.Join(line, a.Wait, costs...)
@@ -136,8 +130,6 @@ type waiter struct {
 	bounded context.Context
 	endTurn func()           // lets the next caller for these buckets check; nil unless this waiter holds the turn
 	ticket  *waitlist.Ticket // the call's entry in the waitlist; nil until it has a reservation to wait for
-	began   time.Time
-	queued  bool // the call has had to queue, so Client.cancelled records its cancellation
 }
 
 // line returns the waiter's queue in the waitlist, and its cost for each limit. Calls with the same key and limits, in
@@ -156,16 +148,16 @@ func (w *waiter) line(a *Answer) (line waitlist.Line, costs []int64) {
 	return line, costs
 }
 
-// standby tries to give a denied call a reservation that another caller has abandoned. If there is one, it changes the
-// answer to allowed and returns true.
-func (w *waiter) standby(a *Answer, within time.Duration) bool {
-	if a.Degraded || a.Locked {
-		return false
+// takeOver gives the call a reservation that another caller has abandoned, if there is one. A new one would lengthen the queue.
+func (w *waiter) takeOver(within time.Duration) (Answer, bool) {
+	a, ok := w.c.pacer.recall(&w.check)
+	if !ok || a.Locked || a.Banned || !w.c.pacer.isPossible(&w.check) {
+		return a, false
 	}
-	line, costs := w.line(a)
-	w.ticket = w.c.waiting.Standby(line, min(within, a.RetryAfter), costs...)
+	line, costs := w.line(&a)
+	w.ticket = w.c.waiting.Standby(line, within, costs...)
 	if w.ticket == nil {
-		return false
+		return a, false
 	}
 	wait := max(time.Until(w.ticket.Start()), 0)
 	allow := func(a *Answer) {
@@ -173,11 +165,11 @@ func (w *waiter) standby(a *Answer, within time.Duration) bool {
 		a.RetryAfter = 0
 		a.Wait = wait
 	}
-	allow(a)
+	allow(&a)
 	for i := range a.Results() {
 		allow(&a.Results()[i])
 	}
-	return true
+	return a, true
 }
 
 // await sleeps until the reserved tokens may be used or ctx ends, and returns the error of ctx. If peeks is set, it also
@@ -240,16 +232,12 @@ func (w *waiter) reserve(ctx context.Context) (Answer, error) {
 		}
 	}
 	for denials := 1; ; denials++ {
-		patience := w.c.cancelled.patience(w.ids, time.Since(w.began), timeLeft(w.bounded))
-		// Reserve at most halfway to the predicted cancellation. The other half is a margin for slow responses and late timers.
-		horizon := max(patience-time.Since(w.began), 0) / 2
 		within := reservable(ctx, min(timeLeft(w.bounded), bucket.LongestWait))
-		asked := within
-		if horizon < within && !w.c.pacer.mayLock(w.ids) {
-			asked = horizon
+		if a, ok := w.takeOver(within); ok {
+			return a, nil
 		}
 		// Send at least 1 ms, so that the node rejects a limit that does not support reservations.
-		w.check.MaxWait = max(asked, time.Millisecond)
+		w.check.MaxWait = max(within, time.Millisecond)
 		a, err := w.c.Check(ctx, w.check)
 		switch {
 		case err != nil && ctx.Err() != nil:
@@ -257,22 +245,19 @@ func (w *waiter) reserve(ctx context.Context) (Answer, error) {
 		case err != nil:
 			return a, err
 		case a.Allowed && a.Degraded:
-			w.c.pacer.reserve(&w.check, &a, &w.c.pauses, min(timeLeft(w.bounded), horizon))
+			w.c.pacer.reserve(&w.check, &a, &w.c.pauses, timeLeft(w.bounded))
 		case !a.Allowed && a.Node == "" && w.c.closed.Load():
 			return a, errClosed
 		default:
 			w.c.pacer.learn(&w.check, &a)
 		}
-		if a.Allowed || w.standby(&a, within) {
+		if a.Allowed {
 			return a, nil
 		}
 		if err := hopeless(&a, w.check.costOf(&a), a.RetryAfter, timeLeft(w.bounded)); err != nil {
 			return a, err
 		}
-		if a.RetryAfter <= horizon || a.Locked {
-			patience = forever
-		}
-		if err := w.backOff(&a, denials, patience); err != nil {
+		if err := w.backOff(&a, denials); err != nil {
 			return a, w.ended(ctx)
 		}
 	}
@@ -298,18 +283,13 @@ func hopeless(a *Answer, cost int64, wait, left time.Duration) error {
 
 // backOff sleeps after a denial. All denied callers get the same retry time, and most would be denied again. So those of one
 // client take turns, and a random delay that grows with each denial spreads out those of different clients.
-func (w *waiter) backOff(denial *Answer, denials int, patience time.Duration) error {
+func (w *waiter) backOff(denial *Answer, denials int) error {
 	retry := denial.RetryAfter
 	spread := min(retry/20, time.Second) + time.Millisecond<<min(denials, 8)
 	spread = min(spread, (timeLeft(w.bounded)-retry)/2)
 	delay := retry + rand.N(max(spread, 1))
 	if denial.PausedFor > 0 {
 		delay = min(delay, longestPausedSleep-rand.N(time.Second))
-	}
-	if patience != forever { // this call will probably be cancelled before it gets tokens, so let newer calls go first
-		w.queued = true
-		w.leave()
-		return sleep(w.bounded, min(delay, outlived(outlived(patience))-time.Since(w.began), longestPausedSleep))
 	}
 	due := time.Now().Add(delay)
 	if retry > longestTurn && !w.canStarve(denial) {

@@ -92,10 +92,44 @@ func TestCancelledWaitsOfDifferentCosts(t *testing.T) {
 				time.Sleep(10 * time.Millisecond)
 			}
 			percent := used.Load() / 4000
-			if t.Logf("%s: %d %% of the rate", name, percent); percent < 75 || percent > 100 {
-				t.Error("expected 75 to 100 %")
+			least := int64(45) // a call that takes over a larger reservation leaves its surplus unused
+			if name == "deadline" {
+				least = 95
+			}
+			if t.Logf("%s: %d %% of the rate", name, percent); percent < least || percent > 100 {
+				t.Errorf("expected %d to 100 %%", least)
 			}
 			callers.Wait()
 		})
 	}
+}
+
+// A batch job keeps the queue 2 s long. A service gives each call 3 s, and one of its callers leaves early.
+func TestCancelledWaitsSayNothingAboutLaterOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, port := nodeWith(t, "limits: [{name: api, rate: 10/s, burst: 1, max_wait: 1m}]")
+		batch, service := client.NewLocal(port, client.Config{}), client.NewLocal(port, client.Config{})
+		life, end := context.WithCancel(t.Context())
+		var workers, callers sync.WaitGroup
+		for range 16 {
+			workers.Go(func() {
+				for batch.Wait(life, "api", "k") == nil {
+				}
+			})
+		}
+		for i := range 40 {
+			time.Sleep(500 * time.Millisecond)
+			ctx, cancel := context.WithCancel(life)
+			leaves := i < 3
+			time.AfterFunc(map[bool]time.Duration{true: time.Second, false: 3 * time.Second}[leaves], cancel)
+			callers.Go(func() {
+				if err := service.Wait(ctx, "api", "k"); err != nil && !leaves {
+					t.Errorf("call %d: %v", i, err)
+				}
+			})
+		}
+		callers.Wait()
+		end()
+		workers.Wait()
+	})
 }
