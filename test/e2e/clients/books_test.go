@@ -31,13 +31,15 @@ func TestCancelledRequestChargesAndReleases(t *testing.T) {
 
 func TestShutdownReleasesSlots(t *testing.T) {
 	n := startNode(t)
-	each(t, all, func(t *testing.T, d *driver) {
-		c := d.connect("raise", patient, n)
-		if r := c.call("enter", check{Limit: "one", Key: "exit"}); !r.Allowed {
-			t.Fatalf("%+v", r)
-		}
-		c.run(command{Op: "close", Cancelled: d.name == "go"})
-		c.run(command{Op: "exit"})
-		awaitFree(t, n, "one", d.key("exit"))
-	})
+	for _, end := range []string{"exit", "kill"} {
+		each(t, all, func(t *testing.T, d *driver) {
+			c := d.connect("raise", patient, n)
+			if r := c.call("enter", check{Limit: "one", Key: end}); !r.Allowed {
+				t.Fatalf("%+v", r)
+			}
+			c.run(command{Op: "close", Cancelled: d.name == "go"})
+			c.run(command{Op: end})
+			awaitFree(t, n, "one", d.key(end))
+		})
+	}
 }

@@ -58,7 +58,7 @@ func (g *goDriver) run(c command) reply {
 		ctx = cancelled
 	}
 	switch c.Op {
-	case "exit": // a Go program runs nothing then
+	case "exit", "kill": // a Go program runs nothing then
 		return reply{}
 	case "release":
 		return replyOf(goclient.Answer{}, cl.Release(ctx, earlier.(estimate).answer.Lease))

@@ -28,7 +28,7 @@ func TestMain(m *testing.M) { harness.Main(m) }
 // A command is one call of a client. The drivers in testdata read it as JSON.
 type command struct {
 	ID     int64         `json:"id"`
-	Op     string        `json:"op"`               // new, check, charge, refund, wait, pause, enter, leave, settle, release, close, exit or address
+	Op     string        `json:"op"`               // new, check, charge, refund, wait, pause, enter, leave, settle, release, close, exit, kill or address
 	Client int64         `json:"client,omitempty"` // the id of its new
 	Check  harness.Check `json:"check"`            // of a wait, MaxWaitMS is its timeout
 	Of     int64         `json:"of,omitempty"`     // of leave, settle and release: the id of the earlier command

@@ -64,6 +64,14 @@ func startRoutes(t *testing.T, name string, n *harness.Node, policy string, time
 	route("/download", "slots,quota", nil, limited("one", nil, func(http.ResponseWriter, *http.Request) { work() }))
 	route("/stacked/plain", "quota,window", nil, limited("tokens", func(status int) bool { return status != 429 }, innerRoute(c).ServeHTTP))
 	route("/stacked/fallback", "quota,window", nil, afterSubrequest(innerRoute(c)))
+	route("/stacked/begun", "quota,window", nil, func(w http.ResponseWriter, r *http.Request) {
+		w.WriteHeader(http.StatusOK)
+		innerRoute(c).ServeHTTP(w, r)
+	})
+	route("/stacked/refunding", "quota,window", nil, func(w http.ResponseWriter, r *http.Request) {
+		innerRoute(c).ServeHTTP(w, r)
+		_, _ = c.Check(r.Context(), goclient.Check{Limit: "quota", Key: r.Header.Get("X-User"), Cost: -1}) // the test reads the usage
+	})
 	route("/", "large", nil, func(http.ResponseWriter, *http.Request) {})
 	server := httptest.NewServer(routes)
 	t.Cleanup(server.Close)

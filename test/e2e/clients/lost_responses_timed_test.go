@@ -107,7 +107,7 @@ func TestDegradedEstimates(t *testing.T) {
 		for range 2 {
 			c.call("charge", take)
 		}
-		d.log.await(t, "charges and refunds are kept")
+		d.log.await(t, "a charge of 100 for tokens is not counted yet")
 		unsent := c.call("check", take)
 		c.settle(unsent, "tokens", 30) // it is kept too, so its repeat below must not count
 		l, err := net.Listen("tcp", addr)

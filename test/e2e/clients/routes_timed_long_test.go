@@ -143,7 +143,7 @@ func (s service) uncaughtDenial(t *testing.T) {
 	}
 	if s.name != "express" { // its middleware does not see the errors of a handler
 		awaitUsed(t, s.node, "window", key, 1)
-		awaitUsed(t, s.node, "quota", key, 0)
+		awaitUsed(t, s.node, "quota", key, 1) // the handler may have done its work
 	}
 }
 

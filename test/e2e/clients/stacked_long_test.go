@@ -16,6 +16,10 @@ import (
 // Each route is below a check of "quota" and "window" without counts. /stacked/plain is also below one of "tokens" that counts no 429.
 func (s service) stackedLimits(t *testing.T) {
 	key, user := s.user("frank")
+	begun := 429
+	if s.name == "go" {
+		begun = 200 // only a status shows that a handler has begun
+	}
 	for i, c := range []struct {
 		name, route, inner      string
 		cost, ofHandler, status int
@@ -28,10 +32,13 @@ func (s service) stackedLimits(t *testing.T) {
 		{"429 of the handler", "plain", "twenty", 1, 429, 429, 2, 1},
 		{"served in spite of a denial", "fallback", "twenty", 21, 200, 200, 3, 1},
 		{"failed login in spite of a denial", "fallback", "twenty", 21, 401, 401, 4, 1},
-		{"custom denial", "custom", "twenty", 21, 200, 402, 4, 1},
-		{"denial that redirects", "fallback", "twenty", 21, 303, 303, 4, 1},
-		{"denial that is passed on", "soft", "twenty", 21, 200, 200, 5, 1},
-		{"served again", "plain", "twenty", 1, 200, 200, 6, 2},
+		{"denial that redirects", "fallback", "twenty", 21, 303, 303, 5, 1},
+		{"fallback that finds nothing", "fallback", "twenty", 21, 404, 404, 6, 1},
+		{"denial after the handler has begun", "begun", "twenty", 21, 200, begun, 7, 1},
+		{"denial that the program refunds", "refunding", "twenty", 21, 429, 429, 7, 1},
+		{"custom denial", "custom", "twenty", 21, 200, 402, 7, 1},
+		{"denial that is passed on", "soft", "twenty", 21, 200, 200, 8, 1},
+		{"served again", "plain", "twenty", 1, 200, 200, 9, 2},
 	} {
 		if s.name == "go" && c.route == "custom" {
 			return // it has no option for denials
@@ -50,7 +57,7 @@ func (s service) stackedLimits(t *testing.T) {
 		if got.StatusCode != http.StatusForbidden {
 			t.Errorf("a WebSocket that is denied got %d", got.StatusCode)
 		}
-		awaitUsed(t, s.node, "quota", key, 6)
+		awaitUsed(t, s.node, "quota", key, 9)
 	}
 }
 

@@ -39,45 +39,38 @@ func TestCancelledWaitsDoNotLengthenTheQueue(t *testing.T) {
 		}
 		c.call("wait", joint("k", 40))
 		giveUp(10, 4*time.Second)
-		for _, r := range together(5, func(i int) reply { return giveUp(int64(11+i), 500*time.Millisecond) }) {
-			if r.Failure != "cancelled" {
+		for _, tokens := range []int64{10, 7, 10} { // each takes over the start time of the one before
+			if r := giveUp(tokens, 500*time.Millisecond); r.Failure != "cancelled" {
 				t.Errorf("%+v", r)
 			}
 		}
 		if got := c.lacking(t, n, "k"); got != 50 {
 			t.Errorf("%d tokens are reserved, expected only the 10 of the first call", got-40)
 		}
-		// One patient call takes over the start time of the first call. The other has to reserve its own.
+		// One patient call takes over that start time. The other has to reserve its own, and does not wait to outlast the cancelled ones.
 		for range 2 {
 			go giveUp(7, time.Hour)
 		}
-		wait.For(t, harness.Slow, "a patient call to reserve", func() bool { return c.lacking(t, n, "k") > 50 })
-		giveUp(11, 500*time.Millisecond)
-		if got := c.lacking(t, n, "k"); got != 57 {
-			t.Errorf("two patient calls have reserved %d tokens, expected 7", got-50)
+		wait.For(t, harness.Slow, "a patient call to reserve", func() bool { return c.lacking(t, n, "k") == 57 })
+		giveUp(11, 2*time.Second)
+		if got := c.lacking(t, n, "k"); got != 68 {
+			t.Errorf("a call as impatient as an earlier one has reserved %d tokens, expected 11", got-57)
 		}
 	})
 }
 
-func TestWaitsThatReserveDespiteACancellation(t *testing.T) {
+func TestCancellationInAnOutageLocksNothing(t *testing.T) {
 	n := harness.Start(t, harness.Config{Nodes: 1, Limits: workerLimits}).Nodes()[0]
 	firstPort := harness.FreePorts(t, len(all))
 	each(t, []string{"go", "asyncio", "nodejs"}, func(t *testing.T, d *driver) {
 		c := connectForOutage(t, d, n, "allow", firstPort)
-		giveUp := func(limit string, tokens int64, timeout time.Duration) reply {
-			return c.run(command{Op: "wait", CancelMS: 3000, Check: check{Limit: limit, Key: c.key("k"), Cost: &tokens, MaxWaitMS: timeout.Milliseconds()}})
+		giveUp := func(tokens int64) reply {
+			return c.run(command{Op: "wait", CancelMS: 3000, Check: check{Limit: "locking", Key: c.key("k"), Cost: &tokens}})
 		}
-		c.call("wait", joint("k", 40))
-		giveUp("tokens", 1, 0)
-		giveUp("tokens", 2, time.Hour)
-		if got := c.lacking(t, n, "k"); got != 43 {
-			t.Errorf("%d tokens are reserved, expected 3: one cancellation must not hold back a call with a timeout", got-40)
-		}
-
 		c.call("wait", check{Limit: "locking", Key: "k", Cost: cost(40)})
-		c.during(t, func() { giveUp("locking", 1, 0) })
-		if r := giveUp("locking", 2, 0); r.Failure != "cancelled" || fixture.Peek(t, n, "locking", c.key("k")).Locked {
-			t.Errorf("%+v: a cancellation during an outage must not lead to a lockout", r)
+		c.during(t, func() { giveUp(1) })
+		if r := giveUp(2); r.Failure != "cancelled" || fixture.Peek(t, n, "locking", c.key("k")).Locked {
+			t.Errorf("%+v, expected a reservation", r)
 		}
 	})
 }

@@ -114,7 +114,7 @@ export class Client {
   refund(refund: Refund): Promise<Result>;
   /**
    * Charges or refunds the difference between an allowed check and what was used, and gives null if nothing is due. `limit` names
-   * one of several. A degraded estimate is not refunded, since it may not have been counted.
+   * one of several. A degraded estimate is refunded only if it has a period, which says that it has counted.
    */
   settle(estimate: Result, used: number, options?: { limit?: string }): Promise<Result | null>;
   /**

@@ -15,6 +15,7 @@ declare module "node:net" {
   export function isIPv6(text: string): boolean;
 }
 declare module "node:timers/promises" {
+  export function setImmediate(): Promise<void>;
   export function setTimeout(ms: number, value: undefined, options: { signal?: AbortSignal; ref?: boolean }): Promise<void>;
 }
 declare module "node:dns" {
@@ -22,15 +23,7 @@ declare module "node:dns" {
 }
 declare module "node:fs" {
   export function readFileSync(path: string, encoding: "utf8"): string;
-  export function existsSync(path: string): boolean;
 }
-declare module "node:worker_threads" {
-  export const workerData: unknown;
-  export class Worker {
-    constructor(path: string, options: { workerData: unknown; execArgv: string[]; env: Record<string, string> });
-  }
-}
-declare const __dirname: string | undefined;
 declare module "node:http" {
   interface Socket {
     once(event: "connect" | "secureConnect", listener: () => void): void;

@@ -18,6 +18,7 @@ function start(c) {
   const client = clients.get(c.client), sent = c.check ?? {};
   if (c.op === "release") return client.release(results.get(c.of).lease);
   if (c.op === "exit") return void setImmediate(process.exit);
+  if (c.op === "kill") return void setImmediate(() => process.kill(process.pid, "SIGKILL"));
   if (c.op === "close") return client.close();
   if (c.busy_ms) setImmediate(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, c.busy_ms));
   const fields = {

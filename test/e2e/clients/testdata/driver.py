@@ -4,6 +4,7 @@ import asyncio
 import ctypes
 import json
 import logging
+import signal
 import socket
 import sys
 import threading
@@ -119,6 +120,9 @@ loop = asyncio.new_event_loop()
 threading.Thread(target=loop.run_forever, daemon=True).start()
 running = []
 for command in map(json.loads, sys.stdin):
+    if command["op"] == "kill":
+        respond(command, None)
+        signal.raise_signal(signal.SIGKILL)
     if command["op"] == "exit":
         respond(command, None)
         break

@@ -3,6 +3,7 @@
 import asyncio
 import email.policy
 import email.utils
+import functools
 import gc
 import multiprocessing
 import os
@@ -18,6 +19,7 @@ from wsgiref.validate import validator
 
 import tokenring
 from tokenring._breaker import Breaker
+from tokenring._http import Response
 from tokenring._check import result_of
 from tokenring._http import Endpoint
 from tokenring._sender import Sender
@@ -545,7 +547,18 @@ class Middleware(unittest.TestCase):
         self.assertEqual((result.allowed, result.degraded, ended), (False, True, False))
 
 
+def unlimited_view():
+    return "served"
+
+
 class Fake(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        import django
+        from django.conf import settings
+        settings.configure(INSTALLED_APPS=["django.contrib.auth", "django.contrib.contenttypes"], SECRET_KEY="unused", ALLOWED_HOSTS=["*"])
+        django.setup()
+
     def test_verdicts(self):
         fake = FakeClient({"login": 2}, slots={"reports": 1}, on_failure="deny")
         self.assertEqual([fake.check(["api", "login"], "a").allowed for _ in range(3)], [True, True, False])
@@ -624,14 +637,169 @@ class Fake(unittest.TestCase):
         with self.assertRaisesRegex(TypeError, "limit_all"):
             routes.limit("api")(blueprint)
 
+    def test_flask_enforces_a_limit_above_the_route(self):
+        import flask
+        from tokenring.flask import Limiter
+        routes, blueprint = Limiter(FakeClient({"api": 2, "wide": 100})), flask.Blueprint("part", __name__)
+
+        @routes.limit("wide")
+        @routes.limit("api")
+        @blueprint.get("/")
+        def index():
+            return "served"
+
+        routes.limit("api")(unlimited_view)  # a limited copy, for another caller
+        for _ in range(2):  # as with an application factory
+            app = flask.Flask(__name__)
+            routes.init_app(app)
+            app.register_blueprint(blueprint)
+            app.get("/unlimited")(unlimited_view)
+            routes.client.reset()
+            with self.assertLogs("tokenring"):
+                statuses = [app.test_client().get(path).status_code for path in ("/", "/", "/", "/unlimited")]
+            self.assertEqual((statuses, len(routes.client.calls)), ([200, 200, 429, 200], 6))
+
+    def test_flask_calls_its_handler_for_429(self):
+        import flask
+        from tokenring.flask import Limiter
+        from werkzeug.exceptions import HTTPException
+        for handlers, body in ([429], "429"), ([429, tokenring.RateLimited], "RateLimited"), ([Exception], "rate_limited"):
+            app, fake = flask.Flask(__name__), FakeClient()
+            fake.deny("api")
+            app.get("/route", endpoint="route")(Limiter(fake, app).limit("api")(lambda: "served"))
+            app.get("/slot")(lambda: fake.slot("api", "k").__enter__())
+            for kind in handlers:
+                app.errorhandler(kind)(lambda error, kind=kind: (str(kind), 429))
+            for path in "/route", "/slot":
+                response = app.test_client().get(path)
+                self.assertEqual((response.status_code, body in response.text), (429, True), response.text)
+                self.assertTrue("Retry-After" in response.headers or (body, path) == ("RateLimited", "/slot"))
+        app.handle_user_exception = lambda error: error if isinstance(error, HTTPException) else ("failed", 500)  # as Flask-RESTful does
+        self.assertEqual(app.test_client().get("/slot").status_code, 429)
+
+    def test_flask_refunds_only_before_the_handler(self):
+        import flask
+        import flask.views
+        from tokenring.flask import Limiter
+        app = flask.Flask(__name__)
+        routes = Limiter(limiter, app)
+        routes.limit_all(app, "tokens", key=lambda request: "flask" + request.path)
+        denied = routes.limit("twenty", cost=21)
+
+        class Method(flask.views.MethodView):
+            get = denied(lambda self: "served")
+
+        class Helper(flask.views.MethodView):
+            mail = denied(lambda self: "mailed")
+
+            def get(self):
+                return self.mail()
+
+        app.add_url_rule("/method", view_func=Method.as_view("method"))
+        app.add_url_rule("/helper", view_func=Helper.as_view("helper"))
+        app.add_url_rule("/class", view_func=denied(Helper.as_view("class")))
+        for path, billed in ("/method", 0), ("/class", 0), ("/helper", 1):
+            self.assertEqual((app.test_client().get(path).status_code, limiter.check("tokens", "flask" + path, cost=0).used), (429, billed), path)
+
+    def test_timeouts_that_keep_a_slot(self):
+        from fastapi import Depends, FastAPI, HTTPException
+        from fastapi.testclient import TestClient
+        from tokenring.fastapi import Limiter
+        for error in None, HTTPException(504), RuntimeError():
+            app, fake, began, end = FastAPI(), FakeClient(slots={"one": 1}), threading.Event(), threading.Event()
+
+            @app.get("/", dependencies=[Depends(Limiter(fake, app).limit("one"))])
+            async def report():
+                work = asyncio.create_task(asyncio.to_thread(lambda: (began.set(), end.wait())))
+                await asyncio.to_thread(began.wait)
+                try:
+                    await asyncio.wait_for(work, 0.01)
+                except asyncio.TimeoutError as timeout:
+                    raise error or timeout
+
+            with TestClient(app, raise_server_exceptions=False) as browser:
+                statuses = [browser.get("/").status_code for _ in range(2)]
+                end.set()
+            self.assertEqual(statuses[1], 429, error)
+
+    def test_django_login_form(self):
+        from django.contrib.auth.views import LoginView
+        from django.test import RequestFactory, override_settings
+        from django.urls import ResolverMatch
+        from django.utils.decorators import method_decorator
+        from django.views.decorators.cache import never_cache
+        from tokenring.django import limit
+        limited = limit("login", counts=lambda status: status != 302)
+
+        def subclass(**members):
+            return type("Login", (LoginView,), members)
+
+        def own(name):
+            return subclass(**{name: lambda self, *args, **kwargs: getattr(LoginView, name)(self, *args, **kwargs)})
+
+        def basic_auth(view):
+            return functools.wraps(view)(lambda *args, **kwargs: view(*args, **kwargs))
+
+        def on_dispatch(view_class, *decorators):
+            return method_decorator(decorators, name="dispatch")(view_class).as_view()
+
+        exempt = [
+            limited(LoginView.as_view()), limited(never_cache(subclass(template_name="own").as_view())), limited(own("form_valid").as_view()),
+            on_dispatch(subclass(), limited), on_dispatch(subclass(), basic_auth, limited),
+        ]
+        checked = [
+            *(limited(own(name).as_view()) for name in ("get", "dispatch", "setup", "get_context_data")), limited(basic_auth(LoginView.as_view())),
+            on_dispatch(own("get"), limited), on_dispatch(own("dispatch"), limited), on_dispatch(subclass(), limited, basic_auth),
+            on_dispatch(method_decorator(basic_auth, name="dispatch")(subclass()), limited), limited(on_dispatch(subclass(), basic_auth)),
+        ]
+        for at, view in enumerate(exempt + checked):
+            request, fake = RequestFactory().get("/"), FakeClient()
+            request.resolver_match = ResolverMatch(view, (), {})
+            fake.deny("login")
+            with override_settings(TOKENRING={"client": fake}):
+                self.assertEqual(view(request).status_code, 200 if view in exempt else 429, at)
+
+    def test_django_refunds_only_before_the_handler(self):
+        from django.test import RequestFactory, override_settings
+        from django.urls import ResolverMatch
+        from django.utils.decorators import method_decorator
+        from django.views import View
+        from tokenring.django import limit
+        denied = limit("twenty", cost=21)
+
+        class Method(View):
+            @method_decorator(denied)
+            def get(self, request):
+                pass
+
+        class Helper(View):
+            def get(self, request):
+                return Method().get(request)
+
+        for name, view, billed in ("method", Method.as_view(), 0), ("class", denied(Helper.as_view()), 0), ("helper", Helper.as_view(), 1):
+            request, view = RequestFactory().get("/"), limit("tokens", key=lambda: "django-" + name)(view)
+            request.resolver_match = ResolverMatch(view, (), {})
+            with override_settings(TOKENRING={"client": limiter}):
+                self.assertEqual((view(request).status_code, limiter.check("tokens", "django-" + name, cost=0).used), (429, billed), name)
+
+    def test_late_response_is_not_read(self):
+        """The response arrives at the moment at which the call has handed its exchange over, to be refunded."""
+        from tokenring._threads import Runner
+        for status, body in (200, b'{"allowed":true}'), (400, b'{"error":{"code":"invalid_argument","message":"closed"}}'):
+            def respond(runner, step):
+                if step.resumes:
+                    step.steps.gi_frame.f_locals["exchange"].outcome = Response(status, [], body)
+
+            with socket.create_server(("127.0.0.1", 0)) as silent, mock.patch.object(Runner, "spawn", respond), self.assertLogs("tokenring"):
+                result = tokenring.Client([f"http://127.0.0.1:{silent.getsockname()[1]}"], timeout=0.1, on_failure="deny").check("api", "k")
+            self.assertEqual((result.allowed, result.degraded), (False, True))
+
     def test_django(self):
-        from django.conf import settings
         from django.core.exceptions import ImproperlyConfigured
         from django.http import StreamingHttpResponse
         from django.template.response import SimpleTemplateResponse
         from django.test import RequestFactory, override_settings
         from tokenring.django import RateLimitMiddleware, limit
-        settings.configure()
         view = limit("stream")(lambda request: StreamingHttpResponse(iter([b"chunk"])))
         with override_settings(TOKENRING={"client": FakeClient(slots={"stream": 1})}):
             first, beside = view(RequestFactory().get("/")), view(RequestFactory().get("/"))

@@ -26,7 +26,7 @@ app.get("/fail", byUser("quota", (status) => status < 500), () => {
 app.get("/uncaught", (req, res, next) => client.slot({ limit: "twenty", key: "uncaught", cost: 21 }, () => res.end()).catch(next));
 const inner = (req) => ({ limit: req.get("X-Inner"), key: req.get("X-User"), cost: Number(req.get("X-Cost")) });
 const respond = (req, res) => res.sendStatus(Number(req.get("X-Status")));
-app.use("/stacked/soft", (req, res, next) => {
+app.use(["/stacked/soft", "/stacked/plain"], (req, res, next) => {
   const { socket } = req;
   req.socket = { remoteAddress: socket.remoteAddress }; // without events, as in adapters for serverless platforms
   res.prependListener("finish", () => (req.socket = socket));
@@ -37,6 +37,11 @@ app.get("/stacked/plain", byUser("tokens", (status) => status !== 429), rateLimi
 app.get("/stacked/custom", rateLimit({ client, choose: inner, denied: (req, res) => res.sendStatus(402) }), respond);
 app.get("/stacked/fallback", rateLimit({ client, choose: inner, denied: respond }));
 app.get("/stacked/soft", rateLimit({ client, choose: inner, denied: (req, res, next) => next() }), respond);
+app.get("/stacked/begun", (req, res, next) => client.slot(inner(req), () => res.end()).catch(next));
+app.get("/stacked/refunding", (req, res, next) => {
+  res.on("finish", () => client.refund({ limit: "quota", key: req.get("X-User") }));
+  next();
+}, rateLimit({ client, choose: inner }));
 app.get("/download", byUser("slots,quota"), byUser("one"), (req, res) => work().then(() => res.sendFile(__filename)));
 app.get("/", rateLimit({ client, limit: "large" }), (req, res) => res.end());
 const server = app.listen(Number(process.argv[2]), "127.0.0.1");

@@ -39,10 +39,14 @@ def inner_check(request):
 def stacked(app, kind):
     """Puts layers of plain middleware around a framework."""
     def deny_in_wsgi(environ, start_response):
+        if environ["PATH_INFO"] == "/stacked/refunding":
+            client.refund("quota", environ["HTTP_X_USER"])
         start_response(f"{402 if environ['PATH_INFO'] == '/stacked/custom' else environ['HTTP_X_STATUS']} Custom", [])
         return []
 
     async def deny_in_asgi(scope, receive, send):
+        if scope["path"] == "/stacked/refunding":
+            await client.refund("quota", dict(scope["headers"])[b"x-user"].decode())
         status = 402 if scope["path"] == "/stacked/custom" else int(dict(scope["headers"])[b"x-status"])
         await send({"type": "http.response.start", "status": status})
         await send({"type": "http.response.body"})
@@ -52,7 +56,7 @@ def stacked(app, kind):
 
     client, denied = (tokenring.Client(**CLIENT), deny_in_wsgi) if kind is tokenring.wsgi else (tokenring.AsyncClient(**CLIENT), deny_in_asgi)
     app = kind.RateLimitMiddleware(app, client, choose=only("/stacked/soft"), denied=app)
-    app = kind.RateLimitMiddleware(app, client, choose=only("/stacked/custom", "/stacked/fallback"), denied=denied)
+    app = kind.RateLimitMiddleware(app, client, choose=only("/stacked/custom", "/stacked/fallback", "/stacked/refunding"), denied=denied)
     return kind.RateLimitMiddleware(app, client, choose=outer_check)
 
 
@@ -108,6 +112,7 @@ def flask_app():
     route("/", "large", lambda: "served")
     app.add_url_rule("/uncaught", "uncaught", lambda: client.slot("twenty", "uncaught", cost=21).__enter__())
     route("/stacked/plain", "tokens", limiter.limit(choose=inner_check)(lambda: ("", int(flask.request.headers["X-Status"]))), counts=no_denial)
+    app.add_url_rule("/stacked/begun", "begun", lambda: limiter.limit(choose=inner_check)(lambda: "mailed")())
     app.add_url_rule("/stacked/soft", "soft", lambda: "served")
     route("/download", "slots,quota", limiter.limit("one", key=typed_key())(lambda: work() and flask.send_file(__file__)))
     return stacked(app, tokenring.wsgi)
@@ -163,6 +168,7 @@ def set_up_django(adapt):
     gc.disable()  # no slot may wait for a collection
     urlpatterns.extend([
         route("stacked/plain", "tokens", limit(choose=inner_check)(lambda r: HttpResponse(status=int(r.headers["X-Status"]))), counts=no_denial),
+        path("stacked/begun", lambda request: limit(choose=inner_check)(lambda r: HttpResponse("mailed"))(request)),
         path("stacked/soft", lambda request: HttpResponse()),
         path("download", in_two_slots(lambda request: work() and FileResponse(open(__file__, "rb")))),
         path("cyclic", in_two_slots(cyclic)),
@@ -239,6 +245,7 @@ def fastapi_app():
     async def idle():
         await idle_beside_a_thread(3600)
 
+    app.add_api_route("/stacked/begun", uncaught)
     app.add_api_route("/stacked/soft", served)
     for path, handler in {"/download": work, "/thread": thread, "/idle": idle}.items():
         app.add_api_route(path, handler, dependencies=[Depends(limiter.limit(limit, key=typed_key())) for limit in ("slots,quota", "one")])

@@ -154,7 +154,8 @@ class Attempts {
       this.left = [node];
       this.mayRetry = false;
     }
-    this.nodes.overdue();
+    const triesOthersAtOnce = !lost && trouble !== TIMED_OUT && this.left.length > 0; // as after a refused connection
+    if (!triesOthersAtOnce) this.nodes.overdue();
   }
 }
 

@@ -36,7 +36,7 @@ class Client {
   /** @param {import("../index").Refund} refund */
   async refund(refund) {
     expectFields("refund", refund, [...FIELDS, "period"]);
-    return coreOf(this).track(coreOf(this).settlements.send(new Call(refund, { period: refund.period }, true)));
+    return coreOf(this).track(coreOf(this).settlements.refund(new Call(refund, { period: refund.period }, true)));
   }
 
   /** @param {Result} estimate @param {number} used @param {{limit?: string}} [options] */

@@ -17,7 +17,7 @@ function followHandler(req, res, ended, left) {
   const finish = (responded) => {
     if (!running) return;
     running = false;
-    socket.off("close", closed);
+    socket.off?.("close", closed);
     ended(responded ? res.statusCode : undefined);
   };
   callBefore(res, "end", () => finish(true));
@@ -31,8 +31,7 @@ function followHandler(req, res, ended, left) {
     /** @type {Emitter} */ (/** @type {object} */ (res)).once?.("pipe", () => finish(true)); // as by sendFile, after the work
   };
   // A pipelined response that waits for its turn does not notice a close. The listener comes first, since others remove those of the handler.
-  if (socket.prependOnceListener) socket.prependOnceListener("close", closed);
-  else socket.once("close", closed);
+  (socket.prependOnceListener ?? socket.once)?.call(socket, "close", closed); // the socket of a serverless adapter has no events
 }
 
 /** @param {Req} req @param {Res} res */
@@ -51,4 +50,4 @@ function callBefore(target, name, first) {
   };
 }
 
-module.exports = { callBefore, followHandler };
+module.exports = { followHandler };

@@ -7,14 +7,14 @@ const { LONGEST_WAIT, sleep, unref } = require("./timer");
 /** @typedef {import("./check").Decision} Decision */
 /**
  * Its functions may be called twice. They log failures, which must not replace the result of the work.
- * @typedef {{release: () => Promise<void>, lapse: () => void}} Hold lapse renews the lease for the last time
+ * @typedef {{lease: string, release: () => Promise<void>, lapse: () => void}} Hold lapse renews the lease for the last time
  */
 
 const LOSS = "a slot could not be released, so it stays taken until its lease expires";
-const CLOSE_WAIT = 5000; // ms for which close waits for work whose slots the exit cannot release
+const CLOSE_WAIT = 5000; // ms for which close waits for work whose slots no node has bound to the process
 
 /** @type {Hold} */
-const NOTHING_HELD = { release: async () => {}, lapse() {} };
+const NOTHING_HELD = { lease: "", release: async () => {}, lapse() {} };
 
 class Leases {
   /** @param {import("./sender").Sender} sender @param {<T>(work: Promise<T>) => Promise<T>} track lets close wait for work */
@@ -23,8 +23,8 @@ class Leases {
     this.track = track;
     /** @type {Set<Hold>} */
     this.held = new Set();
-    /** @type {Set<string>} their leases, and those whose release an exit would cut off */
-    this.unreleased = new Set();
+    /** @type {WeakSet<Hold>} those that a node releases when this process ends */
+    this.bound = new WeakSet();
     /** @type {WeakSet<Hold>} */
     this.lapsed = new WeakSet();
   }
@@ -57,13 +57,12 @@ class Leases {
     unref(timer);
     /** @type {Hold} */
     const hold = {
+      lease,
       release: async () => {
         if (!this.held.delete(hold)) return;
         clearInterval(timer);
         this.sender.denials.slotsReleased(call, decision);
-        const valid = await this.track(this.release(lease));
-        this.unreleased.delete(lease);
-        if (valid) return;
+        if (await this.track(this.release(lease))) return;
         this.sender.log.complain("a slot was lost before its work ended", new TokenringError("its lease has expired or was released"));
       },
       lapse: () => {
@@ -73,14 +72,12 @@ class Leases {
         this.renew(lease);
         timer = setTimeout(() => {
           this.held.delete(hold);
-          this.unreleased.delete(lease);
           this.sender.log.complain("a slot has expired", new TokenringError("its client has left, and its handler has not called res.end()"));
         }, lifetime);
         unref(timer);
       },
     };
     this.held.add(hold);
-    this.unreleased.add(lease);
     return hold;
   }
 
@@ -134,11 +131,24 @@ class Leases {
 
   /** Leaves running work its slots, until it ends or the process exits. The end of a lapsed one may never show, so that is released. */
   async close() {
-    await Promise.all([...this.held].map((hold) => this.lapsed.has(hold) && hold.release()));
-    if (this.held.size === 0 || this.sender.releaseAtExit(this.unreleased)) return;
-    const end = performance.now() + CLOSE_WAIT;
-    while (this.held.size > 0 && performance.now() < end) await sleep(10);
-    await Promise.all([...this.held].map((hold) => hold.release()));
+    await Promise.all([...this.held].map((hold) => (this.lapsed.has(hold) ? hold.release() : this.bind(hold))));
+    const unbound = () => [...this.held].filter((hold) => !this.bound.has(hold)), end = performance.now() + CLOSE_WAIT;
+    while (unbound().length > 0 && performance.now() < end) await sleep(10);
+    await Promise.all(unbound().map((hold) => hold.release()));
+  }
+
+  /**
+   * Has a node release a slot when this process ends. No listener runs after a signal, and one for "exit" cannot send.
+   * @param {Hold} hold
+   */
+  async bind(hold) {
+    const renewal = this.held.has(hold) && !this.bound.has(hold) && await this.sender.bind(hold.lease);
+    if (!renewal) return;
+    this.bound.add(hold);
+    Promise.all([renewal.ended, sleep(1000, { ref: false })]).then(() => {
+      this.bound.delete(hold);
+      return this.bind(hold);
+    });
   }
 }
 

@@ -5,7 +5,7 @@ const { Proxies } = require("./address");
 const { Call, degradedResult, keyFor } = require("./check");
 const { coreOf } = require("./core");
 const { Refused, TokenringError, duration, expectFields, wrongType } = require("./errors");
-const { callBefore, followHandler } = require("./handler");
+const { followHandler } = require("./handler");
 const { noteTakes } = require("./settlements");
 const { LONGEST_WAIT, sleep } = require("./timer");
 
@@ -17,31 +17,15 @@ const SKIP = Symbol.for("tokenring.skip");
 const CHOICE_FIELDS = ["limit", "key", "cost", "plan", "anchorDay", "dryRun", "maxWait"];
 const LIMIT_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 
-/** @type {WeakSet<Res>} the responses to requests that a check has refused, whose earlier checks refund their quotas */
-const refused = new WeakSet();
+/** @type {WeakMap<Res, number>} the status with which a check has refused a request, so that the earlier checks refund their quotas */
+const refusals = new WeakMap();
 
 /**
- * A success or a failed login is none: the application has gone on after the denial.
+ * A program may send a refusal in its own form. With any other status, such as a redirect, it may have served the request.
  * @param {Res} res @param {number | undefined} status
  */
 function isRefusal(res, status) {
-  const served = status !== undefined && (status < 300 || status === 304 || status === 401);
-  return refused.has(res) && !served;
-}
-
-/** The check of a request. */
-class RequestCall extends Call {
-  /** @param {ConstructorParameters<typeof Call>} args */
-  constructor(...args) {
-    super(...args);
-    /** Only quotas bill, and have a period. Rates and windows guard against floods, also of refused requests. */
-    this.refundsOnlyQuotas = false;
-  }
-
-  /** @param {(string | null | undefined)[]} periods null for a limit that gets no refund */
-  refundsOf(periods) {
-    return super.refundsOf(this.refundsOnlyQuotas ? periods.map((period) => period ?? null) : periods);
-  }
+  return refusals.has(res) && [refusals.get(res), 402, 403, 503].includes(status);
 }
 
 /**
@@ -91,13 +75,11 @@ function rateLimit(options) {
 
   /**
    * Refunds what does not count.
-   * @param {Out} res @param {number | undefined} status @param {RequestCall} call @param {Result} result
+   * @param {Out} res @param {number | undefined} status @param {Result} result @param {number} since when the request was checked
    */
-  async function refund(res, status, call, result) {
-    const counted = isCounted(status);
-    if (counted && !isRefusal(res, status)) return;
-    call.refundsOnlyQuotas = counted;
-    await core.track(core.settlements.refundTakes(result));
+  async function refund(res, status, result, since) {
+    if (!isCounted(status)) await core.track(core.settlements.refundTakes(result));
+    else if (isRefusal(res, status)) await core.track(core.settlements.refundQuotas(result, since));
   }
 
   /**
@@ -121,12 +103,11 @@ function rateLimit(options) {
 
   /**
    * @param {In} req @param {Out} res @param {(error?: unknown) => void} next
-   * @param {RequestCall} call @param {import("./core").Outcome} outcome
+   * @param {Call} call @param {import("./core").Outcome} outcome
    */
   async function proceed(req, res, next, call, { decision, result }) {
     const hold = core.leases.hold(call, decision);
     if (decision.wait_ms && !call.mode.dry_run) await sleep(decision.wait_ms);
-    if (!result.allowed) refused.add(res);
     const left = decision.lease && (res.destroyed || req.socket.destroyed);
     if (left || res.headersSent) { // the latter as after a timeout of other middleware
       hold.release();
@@ -134,18 +115,19 @@ function rateLimit(options) {
     }
     describe(req, res, result);
     if (result.allowed) {
+      const since = performance.now();
       const ended = (/** @type {number | undefined} */ status) => {
-        core.returning(call, Promise.all([hold.release(), refund(res, status, call, result)]));
+        core.returning(call, Promise.all([hold.release(), refund(res, status, result, since)]));
       };
       const hasQuota = [result, ...result.results].some((part) => part.period);
-      if (decision.lease || counts) followHandler(req, res, ended, hold.lapse);
-      else if (hasQuota) callBefore(res, "end", () => refused.has(res) && ended(res.statusCode)); // a serverless socket has no events
+      if (decision.lease || counts || hasQuota) followHandler(req, res, ended, hold.lapse);
       return true;
     }
     if (denied) {
+      refusals.set(res, 429);
       await denied(req, res, (error) => {
         const passes = !error || error === "route" || error === "router"; // a soft limit serves the request
-        if (passes) refused.delete(res);
+        if (passes) refusals.delete(res);
         next(error);
       });
       return false;
@@ -229,7 +211,7 @@ function callOf(returned, address) {
   const keyOf = (chosen) => (typeof chosen === "string" ? keyFor(chosen || address) : chosen ?? keyFor(address));
   const { limit = "default", key, maxWait = 0 } = choice, waitMs = Math.floor(Math.min(duration("maxWait", maxWait), LONGEST_WAIT));
   const keys = Array.isArray(key) ? key.map(keyOf) : keyOf(/** @type {import("../index").Key | null | undefined} */ (key));
-  return new RequestCall({ ...choice, limit, key: keys }, waitMs > 0 ? { max_wait_ms: waitMs } : {});
+  return new Call({ ...choice, limit, key: keys }, waitMs > 0 ? { max_wait_ms: waitMs } : {});
 }
 
 /** @param {Req} req @param {Res} res @param {import("../index").Result} result */
@@ -243,12 +225,13 @@ function describe(req, res, result) {
 
 /**
  * Responds in the form in which nodes send errors.
- * @param {Res} res @param {number} status @param {string} code @param {string} message @param {Record<string, string>} [more]
+ * @param {Res} res @param {number} status @param {string} code @param {string} message
  */
-function refuse(res, status, code, message, more) {
-  refused.add(res);
+function refuse(res, status, code, message) {
   res.statusCode = status;
-  for (const [name, value] of Object.entries({ "Content-Type": "application/json", "Cache-Control": "no-store", ...more })) res.setHeader(name, value);
+  res.setHeader("Content-Type", "application/json");
+  res.setHeader("Cache-Control", "no-store");
+  refusals.set(res, status);
   res.end(`${JSON.stringify({ error: { code, message } })}\n`);
   return false;
 }

@@ -111,7 +111,7 @@ class Nodes {
   }
 
   /**
-   * Gives all nodes. Those that are up come first, and take turns. It waits if no name has been resolved yet.
+   * Gives all nodes. Those that have not failed take turns at the first place. It waits if no name has been resolved yet.
    * @param {Timer} timer
    */
   async inTurn(timer) {
@@ -123,10 +123,11 @@ class Nodes {
       await timer.wait(Promise.race(lookups), timer.timeout);
       nodes = this.all();
     }
-    const up = nodes.filter((node) => node.up);
-    const first = up.length > 0 ? up : nodes;
+    const usable = nodes.filter((node) => node.up !== false);
+    const first = usable.length > 0 ? usable : nodes;
     const at = this.turn++ % first.length;
-    return first.slice(at).concat(first.slice(0, at), nodes.filter((node) => !first.includes(node)));
+    const ordered = first.slice(at).concat(first.slice(0, at), nodes.filter((node) => !first.includes(node)));
+    return ordered.slice(0, 1).concat(ordered.slice(1).sort((a, b) => Number(!a.up) - Number(!b.up)));
   }
 
   unresolved() {
@@ -139,7 +140,8 @@ class Nodes {
   }
 
   /**
-   * Records a response, and probes the nodes that are down in the background, so that no call waits for them.
+   * Records a response, and probes the nodes that have failed in the background, so that no call waits for them.
+   * Healthy nodes get no such probe: an exit could interrupt its TLS handshake.
    * @param {Node} node
    */
   responded(node) {
@@ -147,7 +149,7 @@ class Nodes {
     node.reported = false;
     this.breaker.nodeResponded();
     this.recovered();
-    this.probeEach((other) => !other.up && performance.now() >= other.probeAt);
+    this.probeEach((other) => other.up === false && performance.now() >= other.probeAt);
   }
 
   /**

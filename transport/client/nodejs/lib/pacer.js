@@ -10,7 +10,6 @@ class Bucket {
     this.burst = 0; // 0 if the rate is unknown, -1 if nothing is denied
     this.fillTime = 0; // ms
     this.fullAt = -Infinity;
-    this.mayLock = true;
   }
 
   /**
@@ -63,17 +62,8 @@ class Pacer {
       bucket.burst = part.shadow_denied ? -1 : part.burst ?? 0;
       bucket.fillTime = decision.fill_times_ms?.[at] ?? (part.limit === decision.limit ? decision.fill_time_ms ?? 0 : 0);
       if (part.degraded) return;
-      bucket.mayLock = decision.repeatable === false;
       bucket.fullAt = performance.now() + Math.max(part.reset_after_ms ?? 0, 0);
     });
-  }
-
-  /**
-   * Returns whether a denial could begin a lockout, as far as responses have shown.
-   * @param {Call} call
-   */
-  mayLock(call) {
-    return call.limits.some((_, at) => this.bucket(call, at).mayLock);
   }
 
   /**

@@ -5,7 +5,6 @@ const { Attempts } = require("./attempts");
 const { Backlog } = require("./backlog");
 const { Denials } = require("./denials");
 const { Refused, Unavailable } = require("./errors");
-const { releaseAtExit } = require("./exit");
 const { Nodes } = require("./nodes");
 const { MAX_CHECKS, MAX_SETTLEMENTS, Queue } = require("./queue");
 const { Timer } = require("./timer");
@@ -18,6 +17,7 @@ const { Timer } = require("./timer");
 // Not X-RateLimit-Lease, with which a client could release its own slot.
 const HEADERS = ["RateLimit", "RateLimit-Policy", "Retry-After", "X-RateLimit-Limit", "X-RateLimit-Remaining", "X-RateLimit-Reset",
   "X-RateLimit-Degraded", "X-RateLimit-Shadow-Denied"];
+const BIND_WAIT = 200; // ms in which a node that cannot leave a renewal open has responded
 
 class Sender {
   /** @param {import("./settings").Settings} settings */
@@ -51,9 +51,21 @@ class Sender {
     return !this.nodes.breaker.isOpen && this.nodes.anyResponds();
   }
 
-  /** @param {Set<string>} held */
-  releaseAtExit(held) {
-    return releaseAtExit(this.settings, held);
+  /**
+   * Sends a renewal that a node leaves open for a while. If its connection ends meanwhile, that node releases the lease.
+   * It gives nothing if the node is too old for that, or if the application's fetch would keep the process alive.
+   * @param {string} lease @returns {Promise<{ended: Promise<void>} | undefined>}
+   */
+  async bind(lease) {
+    if (this.settings.fetch) return undefined;
+    const timer = new Timer(this.settings.timeout), headers = { ...this.settings.headers, Prefer: "release-on-close" };
+    for (const node of await this.nodes.inTurn(timer)) {
+      const exchange = node.endpoint.send({ method: "PUT", path: pathOf(lease), headers }, true);
+      do await timer.wait(exchange.ended, timer.spent + BIND_WAIT);
+      while (!exchange.sent && exchange.error === undefined && timer.left > 0);
+      if (exchange.error === undefined) return exchange.reply ? undefined : exchange;
+    }
+    return { ended: Promise.resolve() }; // the caller tries again
   }
 
   /** Ends the probes and closes the idle connections. A later call starts anew. */
@@ -126,13 +138,18 @@ class Sender {
     const attempts = new Attempts(this.nodes, new Timer(this.settings.timeout));
     await attempts.begin();
     try {
-      await attempts.repeat({ method, path: `/v1/leases/${encodeURIComponent(lease)}`, headers: this.settings.headers });
+      await attempts.repeat({ method, path: pathOf(lease), headers: this.settings.headers });
       return true;
     } catch (error) {
       if (!(error instanceof Refused) || error.code !== "not_found") throw error;
       return method === "DELETE" && attempts.lost > 0; // the lost request has released it
     }
   }
+}
+
+/** @param {string} lease */
+function pathOf(lease) {
+  return `/v1/leases/${encodeURIComponent(lease)}`;
 }
 
 /** @param {import("./attempts").Answer} answer @returns {Verdict} */

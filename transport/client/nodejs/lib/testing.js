@@ -126,8 +126,8 @@ class FakeNode extends Sender {
     this.log.error(`${loss}: the test has called fail()`);
   }
 
-  releaseAtExit() {
-    return true; // its slots end with the process
+  async bind() {
+    return { ended: new Promise(() => {}) }; // its slots end with the process
   }
 
   reach() {

@@ -1,7 +1,6 @@
 "use strict";
 // The rules of wait(): one check reserves the tokens of all its limits, and the call sleeps. After a denial it checks again.
 
-const { outlived } = require("./cancellations");
 const { Call, degradedResult, resultOf } = require("./check");
 const { RateLimited, duration, expectFields, invalid } = require("./errors");
 const { startsInside } = require("./pauses");
@@ -29,14 +28,9 @@ class Waiter {
     this.end = performance.now() + duration("timeout", timeout);
     this.signal = signal;
     this.ticket = new Ticket(this.call);
-    this.began = this.start = performance.now();
+    this.start = performance.now();
     /** @type {import("./cancellations").Reservation | undefined} of an owner */
     this.reservation = undefined;
-    this.queued = false; // it has met a queue of reservations, so its abort is a lesson for later calls
-  }
-
-  get age() {
-    return performance.now() - this.began;
   }
 
   get left() {
@@ -55,7 +49,7 @@ class Waiter {
       } while (this.core.pauses.denial(call));
       return outcome.result;
     } catch (error) {
-      if (this.queued && this.signal?.aborted) core.cancellations.add(ticket, this.age, this.reservation);
+      if (this.reservation && this.signal?.aborted) core.cancellations.add(ticket, this.reservation);
       throw error;
     } finally {
       core.turns.leave(ticket);
@@ -91,16 +85,12 @@ class Waiter {
   async reserve() {
     for (let denials = 1; ; denials++) {
       if (this.mustQueue()) await this.awaitTurn();
-      // Reservations that outlast their callers would push the queue beyond the patience of all.
-      const patience = this.core.cancellations.patience(this.ticket, this.age, this.end - this.began);
-      const horizon = Math.max((patience - this.age) / 2, 0); // the other half is for slow responses and late timers
-      const { decision, result } = await this.check(Math.min(horizon, this.left));
-      if (decision.wait_ms) this.queued = true;
+      const { decision, result } = this.takeOver() ?? await this.check();
       if (this.signal?.aborted) throw this.signal.reason;
       if (result.allowed) return { decision, result };
       const retry = result.retryAfterMs;
       if (retry === null || retry > this.left) throw new RateLimited(result);
-      await this.backOff(result, retry, denials, retry > horizon && !result.locked ? patience : Infinity);
+      await this.backOff(result, retry, denials);
     }
   }
 
@@ -123,61 +113,49 @@ class Waiter {
     }
   }
 
-  /**
-   * Gets a start time within so many milliseconds, or else that of an aborted call.
-   * @param {number} within @returns {Promise<Outcome>}
-   */
-  async check(within) {
+  /** @returns {Promise<Outcome>} */
+  async check() {
     const { core, call, signal } = this;
     if (signal?.aborted) throw signal.reason;
-    const asked = core.pacer.mayLock(call) ? this.left : within;
-    call.mode.max_wait_ms = Math.max(Math.floor(Math.min(asked, LONGEST_WAIT)), 1); // even 1 makes a node refuse a limit that is no rate
+    call.mode.max_wait_ms = Math.max(Math.floor(Math.min(this.left, LONGEST_WAIT)), 1); // even 1 makes a node refuse a limit that is no rate
     const { decision, result } = await core.check(call);
     core.pacer.learn(call, decision);
-    if (!result.allowed) return this.standby(decision, result) ?? { decision, result };
+    if (!result.allowed) return { decision, result };
     if (result.degraded) {
       // A node that cannot reach the owner may not know of the pause.
-      const delay = core.pauses.denial(call, decision.wait_ms) ?? (decision.wait_ms || core.pacer.reserve(call, within, core.pauses));
+      const delay = core.pauses.denial(call, decision.wait_ms) ?? (decision.wait_ms || core.pacer.reserve(call, this.left, core.pauses));
       if (typeof delay !== "number") return { decision: delay, result: degradedResult(delay) };
       decision.wait_ms = delay;
     }
     this.start = performance.now() + (decision.wait_ms ?? 0);
-    this.reservation = result.degraded ? undefined : { start: this.start, call };
+    this.reservation = result.degraded ? undefined : { start: this.start, call, decision, result };
     return { decision, result };
   }
 
-  /**
-   * Turns a denial into a reservation, if an aborted call has left one.
-   * @param {Decision} denial @param {import("../index").Result} denied
-   */
-  standby(denial, { retryAfterMs, headers }) {
-    if (denial.degraded || denial.locked || denial.banned || denial.paused_for_ms) return undefined;
-    this.reservation = this.core.cancellations.take(this.ticket, Math.min(retryAfterMs ?? 0, this.left));
+  /** Takes the start time of an aborted call, if there is one. A new reservation would lengthen the queue. */
+  takeOver() {
+    const { core, call } = this;
+    this.reservation = core.pauses.denial(call) ? undefined : core.cancellations.take(this.ticket, this.left);
     if (!this.reservation) return undefined;
-    this.start = this.reservation.start;
-    const grant = { allowed: true, retry_after_ms: 0, wait_ms: this.start - performance.now() };
-    const decision = { ...denial, ...grant, results: denial.results?.map((part) => ({ ...part, ...grant })) };
-    const result = resultOf(decision, Object.fromEntries(Object.entries(headers).filter(([name]) => name !== "Retry-After")));
-    noteTakes(this.call, decision, result, "yes");
+    const { start, decision: granted, result: { headers } } = this.reservation;
+    this.start = start;
+    const results = granted.results && call.limits.flatMap((limit) => granted.results?.find((part) => part.limit === limit) ?? []);
+    const decision = { ...granted, results, wait_ms: start - performance.now() };
+    const result = resultOf(decision, headers);
+    noteTakes(call, decision, result, "yes");
     return { decision, result };
   }
 
-  /**
-   * With a finite patience, younger calls go first until this one has outlived the aborted ones.
-   * @param {import("../index").Result} denial @param {number} retry @param {number} denials @param {number} patience
-   */
-  async backOff(denial, retry, denials, patience) {
+  /** @param {import("../index").Result} denial @param {number} retry @param {number} denials */
+  async backOff(denial, retry, denials) {
     const { ticket, signal, left } = this, { turns } = this.core;
     // The denied callers of all clients get the same retry time, and most would be denied again.
     const spread = Math.min(retry / 20, 1000) + 2 ** Math.min(denials, 8);
     ticket.due = performance.now() + retry + Math.random() * Math.min(spread, (left - retry) / 2);
-    const stepsAside = patience < Infinity;
-    if (stepsAside) this.queued = true;
-    if (stepsAside || denial.locked) turns.leave(ticket); // an early check could begin another lockout
+    if (denial.locked) turns.leave(ticket); // an early check could begin another lockout
     else turns.join(ticket);
-    let wake = Math.min(ticket.due, this.began + outlived(outlived(patience)));
-    const mayEndEarly = stepsAside || (denial.pausedForMs && !denial.locked);
-    if (mayEndEarly) wake = Math.min(wake, performance.now() + LONGEST_PAUSED * (1 - Math.random() / 2));
+    let wake = ticket.due;
+    if (denial.pausedForMs && !denial.locked) wake = Math.min(wake, performance.now() + LONGEST_PAUSED * (1 - Math.random() / 2));
     do await sleep(Math.min(wake - performance.now(), LONGEST_TURN), { signal });
     while (performance.now() < wake && !turns.holdsUpOthers(ticket));
   }

@@ -71,10 +71,16 @@ class Attempts:
         if needs_probe and not (yield from self._probe(node)):
             return None
         exchange = node.request(request.method, request.path, request.headers, body)
-        yield from self._await(node, exchange, request)
+        yield from self._await(node, exchange)
         if isinstance(exchange.outcome, Response):
             return (yield from self._read(node, request, exchange.outcome))
-        yield from self._fail(describe(exchange), lost=exchange.sent)
+        trouble = describe(exchange)
+        if exchange.outcome is None and exchange.sent and request.if_late:
+            exchange.stop_sending()
+            yield Spawn(request.if_late(exchange), resumes=True)  # which refunds a late response, so this call must not read that
+        elif exchange.outcome is None:
+            exchange.close()
+        yield from self._fail(trouble, lost=exchange.sent)
         return None
 
     def _probe(self, node: Node) -> Steps[bool]:
@@ -93,7 +99,7 @@ class Attempts:
         """Returns the value of the timer at which a request that begins now is overdue."""
         return min(self._timer.spent + self._timer.timeout / 4, self._timer.timeout)
 
-    def _await(self, node: Node, exchange: Exchange, request: Request) -> Steps[None]:
+    def _await(self, node: Node, exchange: Exchange) -> Steps[None]:
         """Waits for a quarter of the timeout, or for all of it if no other node is likely to respond."""
         try:
             yield Await(exchange, self._timer, self._quarter())
@@ -104,11 +110,6 @@ class Attempts:
         except GeneratorExit:
             exchange.close()
             raise
-        if exchange.outcome is None and exchange.sent and request.if_late:
-            exchange.stop_sending()
-            yield Spawn(request.if_late(exchange), resumes=True)
-        elif exchange.outcome is None:
-            exchange.close()
 
     def _read(self, node: Node, request: Request, response: Response) -> Steps[Reply | None]:
         status, body = response.status, parse(response.body)
@@ -142,4 +143,5 @@ class Attempts:
             node.report(trouble)
         elif lost and self._may_retry:  # a load balancer has other nodes
             self._left, self._may_retry = [node], False
-        yield from self._nodes.overdue(None)
+        if lost or trouble == TIMED_OUT or not self._left:  # after a refused connection, the call itself tries the others at once
+            yield from self._nodes.overdue(None)

@@ -67,9 +67,13 @@ class Refusal(Exception):
 
 @dataclass(slots=True)
 class Verdict:
-    """Whether the latest check has refused a request. All its checks share it, so that the earlier ones refund their quotas."""
+    """What the checks in front of a request's handler share, so that the earlier ones refund their quotas if a later one refuses it."""
 
-    refused: bool = False
+    refusal: int | None = None  # the status with which the latest check has refused the request
+
+    def is_response(self, status: int) -> bool:
+        """A program may send a refusal in its own form. With any other status, such as a redirect, it may have served the request."""
+        return self.refusal is not None and status in (self.refusal, 402, 403, 429, 503)
 
 
 asgi_verdict: ContextVar[Verdict] = ContextVar(VERDICT)  # for Django and WSGI below ASGI middleware, whose environ lacks the scope
@@ -149,17 +153,13 @@ def accepts(function: Callable[..., object], arguments: int) -> bool:
     return True
 
 
-def _is_served(status: int) -> bool:
-    """Whether a response is a success or a failed login, as when the application has caught a denial and gone on."""
-    return status < 300 or status in (304, 401)
-
-
 class _Bill:
     """Decides once what a request's check refunds."""
 
     def __init__(self, rule: Rule, verdict: Verdict, result: Result) -> None:
         self._counts, self._verdict, self._result = rule.counts, verdict, result
-        self._open = result.allowed
+        self._open, self._since = result.allowed, time.monotonic()
+        verdict.refusal = None if result.allowed else 429
 
     def refund(self, core: Core, status: int) -> Steps[None] | None:
         """Returns the refund that is due for a response, if any."""
@@ -169,10 +169,10 @@ class _Bill:
         counts = self._counts(status) if self._counts else True
         if not isinstance(counts, bool):  # a function that returns nothing would turn the limit off
             raise TypeError(f"counts returned {type(counts).__name__}: expected True or False")
-        refused = self._verdict.refused and not _is_served(status)
-        if counts and not refused:
-            return None
-        if counts:  # Only quotas bill, and have a period. Rates and windows guard against floods, also of refused requests.
+        if counts:
+            if not self._verdict.is_response(status) or core.settlements.has_refunded(self._result, self._since):
+                return None
+            # Only quotas bill, and have a period. Rates and windows guard against floods, also of refused requests.
             takes = self._result._unsettled
             takes[:] = [take if take.period else replace(take, refundable=False) for take in takes]
         return core.settlements.refund_takes(self._result)
@@ -185,13 +185,11 @@ class Admission:
         """Checks the request, and raises Refusal if it gets an error."""
         self._client = client
         self.release: Callable[[], None] = lambda: None  # of the slots; it may be called twice
-        verdict.refused = True  # stays if the check raises
-        call = _call(client._core, check, address)
+        call = _call(client._core, check, address, verdict)
         try:
             self.result, self.release = client._hold(call)
         except Error as error:
-            self.result = _unchecked(client._core, call, error)
-        verdict.refused = not self.result.allowed
+            self.result = _unchecked(client._core, call, error, verdict)
         self._bill = _Bill(rule, verdict, self.result)
         if seconds := _delay(call, self.result):
             time.sleep(seconds)
@@ -215,13 +213,11 @@ class AsyncAdmission:
 
     @classmethod
     async def of(cls, client: AsyncClient, rule: Rule, check: object, address: str, verdict: Verdict) -> AsyncAdmission:
-        verdict.refused = True  # stays if the check raises
-        call = _call(client._core, check, address)
+        call = _call(client._core, check, address, verdict)
         try:
             result, release = await client._hold(call)
         except Error as error:
-            result = _unchecked(client._core, call, error)
-        verdict.refused = not result.allowed
+            result = _unchecked(client._core, call, error, verdict)
         if seconds := _delay(call, result):
             await asyncio.sleep(seconds)
         return cls(client, _Bill(rule, verdict, result), result, release if result.lease else None)
@@ -240,7 +236,7 @@ class AsyncAdmission:
         return self._client._spawn(run(release)) if release else None
 
 
-def _call(core: Core, check: object, address: str) -> Call:
+def _call(core: Core, check: object, address: str, verdict: Verdict) -> Call:
     if not isinstance(check, Check):
         raise TypeError(f"choose returned {type(check).__name__}: expected a tokenring.Check or tokenring.SKIP")
 
@@ -255,21 +251,23 @@ def _call(core: Core, check: object, address: str) -> Call:
     try:
         return Call(check.limit, keys, check.cost, check.plan, check.anchor_day, dry_run=check.dry_run, max_wait_ms=wait_ms)
     except Refused as error:
-        raise _invalid(core, error) from None
+        raise _invalid(core, error, verdict) from None
 
 
-def _invalid(core: Core, error: Refused) -> Refusal:
+def _invalid(core: Core, error: Refused, verdict: Verdict) -> Refusal:
+    verdict.refusal = 400
     core.sender.complain("requests get a 400, since their check is not valid", error)
     return Refusal(400, error.code, error.message)
 
 
-def _unchecked(core: Core, call: Call, error: Error) -> Result:
+def _unchecked(core: Core, call: Call, error: Error, verdict: Verdict) -> Result:
     """Returns the result of a request whose check has failed, or raises Refusal."""
     if isinstance(error, Refused) and error.code == "invalid_argument":  # which a client may have provoked
-        raise _invalid(core, error) from None
+        raise _invalid(core, error, verdict) from None
     passes = core.settings.on_failure == "allow"
     core.sender.complain("rate limit check failed, so requests " + ("pass without a limit" if passes else "get a 503"), error)
     if not passes:
+        verdict.refusal = 503
         raise Refusal(503, "unavailable", "the rate limit could not be checked") from None
     result = call.undecided(True)
     call.note_takes(result, delivered=False)

@@ -167,15 +167,16 @@ class Nodes:
         return [node for host in self._hosts for node in host.nodes]
 
     def in_turn(self, timer: Timer) -> Steps[list[Node]]:
-        """Returns all nodes. Those that are up come first, and take turns. It waits if no name has been resolved yet."""
+        """Returns all nodes. Those that have not failed take turns at the first place. It waits if no name has been resolved yet."""
         self._refresh(RESOLVE_EVERY)
         while not (nodes := self._all()) and timer.left > 0 and any(host.resolving for host in self._hosts):
             began = time.monotonic()
             yield Sleep(min(0.001 + timer.spent / 10, timer.slice))
             timer.count_slice(began)
-        first = [node for node in nodes if node.up] or nodes
+        first = [node for node in nodes if node.up is not False] or nodes
         at = next(self._turns) % max(len(first), 1)
-        return first[at:] + first[:at] + [node for node in nodes if node not in first]
+        ordered = first[at:] + first[:at] + [node for node in nodes if node not in first]
+        return ordered[:1] + sorted(ordered[1:], key=lambda node: not node.up)
 
     def unresolved(self) -> list[str]:
         return [f"{host.url}: {host.trouble or 'resolving its name ' + TIMED_OUT}" for host in self._hosts if not host.nodes]
@@ -185,11 +186,14 @@ class Nodes:
             host.refresh(max_age)
 
     def responded(self, node: Node) -> Iterator[Spawn]:
-        """Records a response, and probes the nodes that are down in the background, so that no call waits for them."""
+        """Records a response, and probes the nodes that have failed in the background, so that no call waits for them.
+
+        Healthy nodes get no such probe: a fork or an exit could interrupt its thread or its TLS handshake.
+        """
         node.up, node.reported = True, False
         self.breaker.node_responded()
         yield from self._recovered()
-        yield from self._probe_each(lambda other, now: not other.up and now >= other.probe_at)
+        yield from self._probe_each(lambda other, now: other.up is False and now >= other.probe_at)
 
     def overdue(self, awaited: Node | None) -> Iterator[Spawn]:
         """Finds out whether any node responds, before the breaker would open. One lost request must not decide other calls."""

@@ -17,7 +17,6 @@ class _Bucket:
     burst: int = 0  # 0 if the rate is unknown, -1 if nothing is denied
     fill_time: float = 0  # seconds
     full_at: float = 0  # on the monotonic clock
-    may_lock: bool = True
 
     def refill(self, tokens: int) -> float:
         """Returns the seconds in which so many tokens come. An unknown rate allows one call per second."""
@@ -47,13 +46,7 @@ class Pacer:
                 bucket.burst = -1 if part.shadow_denied else part.burst
                 bucket.fill_time = _fill_time_ms(result, at, part) / 1000
                 if not part.degraded:
-                    bucket.may_lock = not result._body.get("repeatable", True)
                     bucket.full_at = time.monotonic() + (part.reset_after or 0)
-
-    def may_lock(self, call: Call) -> bool:
-        """Returns whether a denial could begin a lockout, as far as responses have shown."""
-        with self._lock:
-            return any(self._bucket(call, at).may_lock for at in range(len(call.limits)))
 
     def exceeded(self, call: Call) -> int | None:
         """Returns the position of a limit whose burst was last seen to be below the cost."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import Awaitable, Callable, Iterable, MutableMapping
 from typing import Any
 
@@ -41,9 +42,7 @@ class Admissions:
                 raise
             await refuse(denial(error.result), scope, self.send)
         except BaseException as error:
-            if threads := abandoned_threads(error):
-                for admission in self._all:
-                    admission.release_after(threads)  # the response to a timeout must not wait for them
+            self._await_abandoned(error)
             if isinstance(error, Exception):
                 await self._responded(500)
             raise
@@ -54,6 +53,7 @@ class Admissions:
     async def send(self, message: Message) -> None:
         self._started = True
         if message["type"] == "http.response.start":
+            self._await_abandoned(sys.exc_info()[1])  # a framework responds to an HTTPException while it handles that
             await self._responded(message["status"])
             headers = list(message.get("headers", ()))
             for admission in self._all:
@@ -61,11 +61,16 @@ class Admissions:
             message = {**message, "headers": headers}
         elif message["type"] == "websocket.accept":
             await self._responded(101)
-        elif message["type"].startswith("websocket.") and self.verdict.refused:
+        elif message["type"].startswith("websocket.") and self.verdict.refusal:
             await self._responded(message.get("status", 403))
         elif message["type"] == "http.response.body" and not message.get("more_body"):
             await self._release()  # before the client can send its next request, and before background tasks run
         await self._send(message)
+
+    def _await_abandoned(self, error: BaseException | None) -> None:
+        if threads := error and abandoned_threads(error):
+            for admission in self._all:
+                admission.release_after(threads)  # the response to a timeout must not wait for them
 
     async def _responded(self, status: int) -> None:
         await _wait(admission.responded(status) for admission in self._all)
@@ -85,7 +90,6 @@ def _encode(headers: Iterable[tuple[str, str]]) -> list[tuple[bytes, bytes]]:
 
 
 async def refuse(refusal: Refusal, scope: Scope, send: Send) -> None:
-    scope[VERDICT].refused = True
     if scope["type"] == "websocket":
         return await send({"type": "websocket.close", "code": 1013})  # "try again later"; the handshake gets a 403
     await send({"type": "http.response.start", "status": refusal.status, "headers": _encode(refusal.headers.items())})

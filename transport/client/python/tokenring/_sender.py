@@ -17,7 +17,7 @@ from ._http import Exchange
 from ._nodes import Nodes
 from ._queue import MAX_CHECKS, MAX_SETTLEMENTS, Queue
 from ._settings import Settings
-from ._steps import Spawn, Steps, TakeTurn, Timer
+from ._steps import SHORTEST_SLICE, Await, Spawn, Steps, TakeTurn, Timer
 
 _HEADERS = {name.lower().encode(): name for name in (
     "RateLimit", "RateLimit-Policy", "Retry-After", "X-RateLimit-Limit", "X-RateLimit-Remaining", "X-RateLimit-Reset",
@@ -125,7 +125,7 @@ class Sender:
             yield turn
             attempts = Attempts(self.nodes, Timer(self._settings.timeout))
             yield from attempts.begin()
-            yield from attempts.repeat(Request(method, "/v1/leases/" + quote(lease, safe=""), self._settings.headers))
+            yield from attempts.repeat(Request(method, _path_of(lease), self._settings.headers))
         except Refused as error:
             if error.code != "not_found":
                 raise
@@ -133,6 +133,20 @@ class Sender:
         finally:
             turn.end()
         return True
+
+    def bind(self, lease: str, timer: Timer) -> Steps[Exchange | None]:
+        """Sends a renewal that a node leaves open for a while. If its connection ends meanwhile, that node releases the lease."""
+        for node in (yield from self.nodes.in_turn(timer)):
+            exchange = node.request("PUT", _path_of(lease), [*self._settings.headers, (b"Prefer", b"release-on-close")])
+            while not exchange.sent and exchange.outcome is None and timer.left > 0:
+                yield Await(exchange, timer, timer.spent + SHORTEST_SLICE)
+            if not isinstance(exchange.outcome, Exception):
+                return exchange
+        return None
+
+
+def _path_of(lease: str) -> str:
+    return "/v1/leases/" + quote(lease, safe="")
 
 
 def _result(reply: Reply) -> Result:

@@ -40,7 +40,7 @@ class Client(ClientBase):
     def close(self) -> None:
         """Sends or logs what an outage has held back, and closes the idle connections. The client stays usable.
 
-        A block that is still running keeps its slot, until it ends or the interpreter exits.
+        A block that is still running keeps its slot, until it or the process ends.
         """
         self._runner.close()
 
@@ -66,7 +66,7 @@ class Client(ClientBase):
     def settle(self, estimate: Result, used: int, *, limit: str | None = None) -> Result | None:
         """Charges or refunds the difference between an allowed check and what was used. It returns None if nothing is due.
 
-        limit names one of several. A degraded estimate is not refunded, since it may not have been counted.
+        limit names one of several. A degraded estimate is refunded only if it has a period, which says that it has counted.
         """
         return self._finish(self._core.settlements.settle(estimate, used, limit))
 

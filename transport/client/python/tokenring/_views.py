@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, MutableMapping, Sequence
+from functools import partial
 from typing import Any, Protocol
 
 from ._check import Costs, Limits, Result
-from ._guard import LISTS, SKIP, Admission, Counts, Rule, Verdict, accepts, headers_to_add
+from ._guard import LISTS, SKIP, Admission, Counts, Rule, Verdict, accepts, headers_to_add, verdict_of
 from ._sync import Client
 
 
@@ -24,6 +25,31 @@ class ViewRule(Rule):
         """Checks a request, unless choose skips it. It raises Refusal if the request gets an error."""
         check = self._choose(request) if self._choose else self.with_key(self._key(request) if self._key else None)
         return None if check is SKIP else Admission(client, self, check, address, verdict)
+
+
+def layers(function: object) -> list[Any]:
+    """Returns a function and all that it wraps, the innermost last."""
+    inner = function.func if isinstance(function, partial) else getattr(function, "__func__", None) or getattr(function, "__wrapped__", None)
+    return [function, *(layers(inner) if inner else ())]
+
+
+def verdict_for(view: object, routed: Sequence[object], environ: MutableMapping[str, Any]) -> Verdict:
+    """Returns the verdict for a check that decorates view. routed has the request's view, once the framework has called that.
+
+    A function that the handler calls gets a verdict of its own, since the handler may have done its work already.
+    """
+    is_before_the_handler = not routed or any(_is_handler(layers(view)[-1], one, environ["REQUEST_METHOD"]) for one in routed)
+    return verdict_of(environ) if is_before_the_handler else Verdict()
+
+
+def _is_handler(function: object, routed: Any, method: str) -> bool:
+    method = method.lower().replace("head", "get")
+    view_class = getattr(routed, "view_class", None) or getattr(routed, "cls", None)
+    names = ["dispatch", "dispatch_request", method, getattr(routed, "actions", {}).get(method, method)]
+    if any(function is layers(one)[-1] for one in [routed, *(getattr(view_class, name, None) for name in names)]):
+        return True
+    # api_view of Django REST framework hides its function in a class of the same name.
+    return view_class is not None and view_class.__name__ == getattr(function, "__name__", None)
 
 
 def _taking_the_request(name: str, function: Callable[..., Any] | None) -> Callable[[object], Any] | None:

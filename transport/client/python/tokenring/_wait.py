@@ -10,8 +10,8 @@ import time
 from concurrent.futures import Future
 from contextlib import suppress
 
-from ._cancellations import Reservation, outlived
-from ._check import Call, Decision, Result, result_of
+from ._cancellations import Reservation
+from ._check import Call, Result, result_of
 from ._core import Core
 from ._errors import Error, RateLimited, duration, invalid
 from ._pauses import starts_inside
@@ -34,13 +34,8 @@ class Waiter:
             raise invalid("cost: is 0: expected at least 1 to wait for")
         self._core, self._turns, self._call = core, turns, call
         self._ticket = Ticket(call)
-        self._began = self._start = time.monotonic()
+        self._start = time.monotonic()
         self._reservation: Reservation | None = None  # of an owner
-        self._queued = False  # it has met a queue of reservations, so its cancellation is a lesson for later calls
-
-    @property
-    def _age(self) -> float:
-        return time.monotonic() - self._began
 
     @property
     def _left(self) -> float:
@@ -56,8 +51,8 @@ class Waiter:
                 if self._core.pauses.denial(self._call) is None:
                     return result
         except GeneratorExit:
-            if self._queued:
-                self._core.cancellations.add(self._ticket, self._age, self._reservation)
+            if self._reservation:
+                self._core.cancellations.add(self._ticket, self._reservation)
             raise
         finally:
             self._turns.leave(self._ticket)
@@ -87,17 +82,13 @@ class Waiter:
         denials = itertools.count(1)
         while True:
             yield from self._await_turn()
-            # Reservations that outlast their callers would push the queue beyond the patience of all.
-            patience = self._core.cancellations.patience(self._ticket, self._age, self._end - self._began)
-            horizon = max((patience - self._age) / 2, 0)  # the other half is for slow responses and late timers
-            result = yield from self._check(min(horizon, self._left))
+            result = self._take_over() or (yield from self._check())
             if result.allowed:
-                self._queued |= _reserved(result) > 0
                 return result
             retry = result.retry_after
             if retry is None or retry > self._left:
                 raise RateLimited(result)
-            yield from self._back_off(result, retry, next(denials), patience if retry > horizon else math.inf)
+            yield from self._back_off(result, retry, next(denials))
 
     def _await_turn(self) -> Steps[None]:
         """A call that cannot get its turn in time, or whose cost is too large, checks at once, so that it can also fail at once."""
@@ -109,52 +100,43 @@ class Waiter:
         while ticket.turn and not ticket.turn.done() and self._left:
             yield Sleep(min(self._left, LONGEST_WAIT), ticket.turn)
 
-    def _check(self, within: float) -> Steps[Result]:
-        """Gets a start time within so many seconds, or else that of a cancelled call."""
+    def _check(self) -> Steps[Result]:
         core, call = self._core, self._call
-        asked = self._left if core.pacer.may_lock(call) else within
-        call.mode["max_wait_ms"] = max(int(min(asked, LONGEST_WAIT) * 1000), 1)  # even 1 makes a node refuse a limit that is no rate
+        call.mode["max_wait_ms"] = max(int(min(self._left, LONGEST_WAIT) * 1000), 1)  # even 1 makes a node refuse a limit that is no rate
         result = yield from core.check(call)
         core.pacer.learn(call, result)
         if not result.allowed:
-            return self._standby(result)
+            return result
         if result.degraded:
             paused = core.pauses.denial(call, _reserved(result))  # a node that cannot reach the owner may not know of the pause
-            delay = paused if paused is not None else _reserved(result) or core.pacer.reserve(call, within, core.pauses)
+            delay = paused if paused is not None else _reserved(result) or core.pacer.reserve(call, self._left, core.pauses)
             if isinstance(delay, Result):
                 return delay
             result._body["wait_ms"] = math.ceil(delay * 1000)
         self._start = time.monotonic() + _reserved(result)
-        self._reservation = None if result.degraded else Reservation(self._start, dict(zip(call.limits, call.costs)))
+        self._reservation = None if result.degraded else Reservation(self._start, dict(zip(call.limits, call.costs)), result)
         return result
 
-    def _standby(self, denial: Result) -> Result:
-        """Turns a denial into a reservation, if a cancelled call has left one."""
-        if denial.degraded or denial.locked or denial.banned or denial.paused_for:
-            return denial
-        self._reservation = self._core.cancellations.take(self._ticket, min(denial.retry_after or 0, self._left))
+    def _take_over(self) -> Result | None:
+        """Takes the start time of a cancelled call, if there is one. A new reservation would lengthen the queue."""
+        call, is_paused = self._call, self._core.pauses.denial(self._call) is not None
+        self._reservation = None if is_paused else self._core.cancellations.take(self._ticket, self._left)
         if self._reservation is None:
-            return denial
-        self._start = self._reservation.start
-        body = copy.deepcopy(denial._body)
-        for part in body, *body.get("results", ()):
-            part.update(Decision(allowed=True, retry_after_ms=0, wait_ms=math.ceil((self._start - time.monotonic()) * 1000)))
-        result = result_of(body, {name: value for name, value in denial.headers.items() if name != "Retry-After"})
-        self._call.note_takes(result, delivered=True)
+            return None
+        self._start, body = self._reservation.start, copy.deepcopy(self._reservation.result._body)
+        body["wait_ms"] = math.ceil((self._start - time.monotonic()) * 1000)
+        body.get("results", []).sort(key=lambda part: call.limits.index(part["limit"]))
+        result = result_of(body, self._reservation.result.headers)
+        call.note_takes(result, delivered=True)
         return result
 
-    def _back_off(self, denial: Result, retry: float, denials: int, patience: float) -> Steps[None]:
-        """With a finite patience, younger calls go first until this one has outlived the cancelled ones."""
+    def _back_off(self, denial: Result, retry: float, denials: int) -> Steps[None]:
         # The denied callers of all clients get the same retry time, and most would be denied again.
         spread = min(retry / 20, 1) + 0.001 * (1 << min(denials, 8))
         self._ticket.due = time.monotonic() + retry + random.uniform(0, min(spread, (self._left - retry) / 2))
         wake = self._ticket.due
         if denial.locked:  # an early check could begin another lockout
             self._turns.leave(self._ticket)
-        elif patience < math.inf:
-            self._queued = True
-            self._turns.leave(self._ticket)
-            wake = min(wake, self._began + outlived(outlived(patience)), time.monotonic() + LONGEST_PAUSED)
         else:
             self._turns.join(self._ticket)
         if denial.paused_for and not denial.locked:

@@ -63,7 +63,8 @@ class RateLimitMiddleware:
         if admission is None or admission.result.allowed:
             await admissions.run(self._app, scope, receive)
         elif self._denied and scope["type"] == "http":
-            admissions.verdict.refused = self._denied is not self._app  # a soft limit serves the request
+            if self._denied is self._app:  # a soft limit serves the request
+                admissions.verdict.refusal = None
             await self._denied(scope, receive, admissions.send)
         else:
             await refuse(denial(admission.result), scope, send)

@@ -16,6 +16,7 @@ import sys
 import threading
 import weakref
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from contextvars import Context
 from functools import cache, partial, wraps
 from typing import Any, TypeVar, cast
@@ -32,16 +33,18 @@ from ._abandoned import abandoned_threads
 from ._address import Proxies
 from ._check import Costs, Limits
 from ._errors import Error, RateLimited
-from ._guard import RESULT, Admission, Counts, Refusal, denial, expect_client, verdict_of
+from ._guard import RESULT, Admission, Counts, Refusal, denial, expect_client
 from ._requests import wsgi_address
 from ._sync import Client
-from ._views import ViewRule, add_headers
+from ._views import ViewRule, add_headers, layers, verdict_for
 
 __all__ = ["RateLimitMiddleware", "address", "limit"]
 
 _FAILED = "tokenring.failed"  # its name in request.META: the checks of views that have raised an exception, or whose template may
 _OF_THE_RULE = ("limit", "key", "cost", "choose", "counts")
 _NAMES = ("client", "trusted_proxies", "client_ip_header", *_OF_THE_RULE)
+_HARMLESS_DECORATORS = ("django.views.decorators.", __name__)  # modules
+_NOT_RUN_FOR_THE_FORM = {"post", "put", "form_valid", "form_invalid", "get_success_url", "__dict__", "__weakref__"}
 
 _thread = threading.local()  # its `releases` are due at the end of the request to which Django has given the thread
 
@@ -86,7 +89,7 @@ def limit(
     whole Check, or SKIP. counts gets the status of the response, and the check is refunded if it returns False. The view finds the Result
     in request.META["tokenring.result"]. A denial gets 429, also an uncaught one. A slot is held until the response is complete.
 
-    On a LoginView, a limit that does not count successful logins does not check requests for the form either.
+    A limit that does not count successful logins does not check a GET either, if that runs nothing but Django's own LoginView.
     """
     rule = ViewRule(limit, key=key, cost=cost, choose=choose, counts=counts)
 
@@ -96,11 +99,11 @@ def limit(
 
         @wraps(view)
         def limited(request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
-            return _Visit(rule, request).serve(lambda: view(request, *args, **kwargs))
+            return _Visit(rule, request, view).serve(lambda: view(request, *args, **kwargs))
 
         @wraps(view)
         async def limited_async(request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
-            return await _Visit(rule, request).serve_async(partial(view, request, *args, **kwargs))
+            return await _Visit(rule, request, view).serve_async(partial(view, request, *args, **kwargs))
 
         return cast(View, limited_async if iscoroutinefunction(view) else limited)
 
@@ -123,19 +126,19 @@ class RateLimitMiddleware:
             markcoroutinefunction(self)
 
     def __call__(self, request: HttpRequest) -> HttpResponse | Awaitable[HttpResponse]:
-        visit = _Visit(_setting().rule, request)
+        visit = _Visit(_setting().rule, request, self._get_response)
         respond = partial(self._get_response, request)
         return visit.serve_async(respond) if self._is_async else visit.serve(respond)
 
     def process_exception(self, request: HttpRequest, error: Exception) -> HttpResponse | None:
-        return _respond(denial(error.result), request) if isinstance(error, RateLimited) else None
+        return _respond(denial(error.result)) if isinstance(error, RateLimited) else None
 
 
 class _Visit:
     """One request under one rule."""
 
-    def __init__(self, rule: ViewRule, request: HttpRequest) -> None:
-        self._rule, self._request = rule, request
+    def __init__(self, rule: ViewRule, request: HttpRequest, view: object) -> None:
+        self._rule, self._request, self._view = rule, request, view
         self._admission: Admission | None = None
         self._abandoned = False
 
@@ -167,10 +170,12 @@ class _Visit:
             threading.Thread(target=self._admission.release_after, args=[threads], name="tokenring-release").start()
 
     def _admit(self) -> None:
-        counts = self._rule.counts
-        if counts and _shows_login_form(self._request) and counts(302) is False:
+        request, counts = self._request, self._rule.counts
+        routed = getattr(getattr(request, "resolver_match", None), "func", None)
+        if counts and request.method in ("GET", "HEAD", "OPTIONS") and _is_only_login_form(self._view, routed) and counts(302) is False:
             return  # the form has the status of a failed login, so counts cannot tell them apart
-        self._admission = self._rule.admit(_setting().client, self._request, address(self._request), verdict_of(self._request.META))
+        verdict = verdict_for(self._view, _with_decorated(routed) if routed else (), request.META)
+        self._admission = self._rule.admit(_setting().client, request, address(request), verdict)
         if self._admission:
             if self._abandoned:  # during the check
                 self._admission.release()
@@ -181,7 +186,7 @@ class _Visit:
     def _failed(self, error: BaseException) -> HttpResponse:
         """Returns the response to a denial or a refusal, and raises any other error."""
         if isinstance(error, (RateLimited, Refusal)):
-            return _respond(error if isinstance(error, Refusal) else denial(error.result), self._request)
+            return _respond(error if isinstance(error, Refusal) else denial(error.result))
         if admission := self._admission:
             admission.release()
             if status := _status_of(error):
@@ -213,12 +218,40 @@ class _Visit:
         return response
 
 
-def _shows_login_form(request: HttpRequest) -> bool:
+def _with_decorated(view: object, depth: int = 8) -> list[object]:
+    """Returns a view, and those inside its decorators that do without functools.wraps, which Django does not demand.
+
+    Such a decorator keeps the view under the name of its parameter. A handler knows its helpers by their own names.
+    """
+    views, wrapper = [view], layers(view)[-1]
+    for name, cell in zip(wrapper.__code__.co_freevars, wrapper.__closure__ or ()) if depth and inspect.isfunction(wrapper) else ():
+        with suppress(ValueError):  # the cell is empty
+            if inspect.isfunction(inner := cell.cell_contents) and inner.__name__ != name:
+                views += _with_decorated(inner, depth - 1)
+    return views
+
+
+def _is_only_login_form(view: object, routed: object) -> bool:
+    """Whether a GET of a limited view runs only Django's LoginView. Any code of the application could verify a credential."""
     views = sys.modules.get("django.contrib.auth.views")  # importing it needs the application django.contrib.auth
-    route = getattr(request, "resolver_match", None)
-    if views is None or route is None:
+    view_class: type = getattr(routed, "view_class", object)
+    if views is None or not issubclass(view_class, views.LoginView):
         return False
-    return request.method in ("GET", "HEAD", "OPTIONS") and issubclass(getattr(route.func, "view_class", object), views.LoginView)
+    limited = next((one for one in layers(view) if inspect.isfunction(one) and not _defined_in(one).startswith(_HARMLESS_DECORATORS)), None)
+    if limited and limited in (views.LoginView.dispatch, views.LoginView.get):  # by method_decorator, which overrides that method
+        unchecked = {"dispatch", limited.__name__}
+    elif _defined_in(limited) == "django.views.generic.base" and getattr(limited, "view_class", None) is view_class:  # by as_view
+        unchecked = set()
+    else:
+        return False
+    own = [vars(one) for one in view_class.__mro__ if not one.__module__.startswith(("django.", "builtins"))]
+    methods = {name for members in own for name, member in members.items() if hasattr(member, "__get__")}
+    return methods & {*dir(views.LoginView), "head"} <= unchecked | _NOT_RUN_FOR_THE_FORM
+
+
+def _defined_in(function: object) -> str:
+    """Returns the name of a function's module. A wrapper's __module__ is that of the function which it wraps."""
+    return str(getattr(function, "__globals__", {}).get("__name__"))
 
 
 def _status_of(error: BaseException) -> int | None:
@@ -229,8 +262,7 @@ def _status_of(error: BaseException) -> int | None:
     return declared if isinstance(declared, int) and declared not in (401, 403) else None
 
 
-def _respond(refusal: Refusal, request: HttpRequest) -> HttpResponse:
-    verdict_of(request.META).refused = True
+def _respond(refusal: Refusal) -> HttpResponse:
     return HttpResponse(refusal.body, status=refusal.status, headers=refusal.headers)
 
 

@@ -17,7 +17,7 @@ from ._address import Proxies
 from ._async import AsyncClient
 from ._check import Costs, Limits, Result
 from ._errors import RateLimited
-from ._guard import RESULT, SKIP, VERDICT, AsyncAdmission, Counts, Refusal, Rule, StandIn, denial, expect_client, signature
+from ._guard import RESULT, SKIP, AsyncAdmission, Counts, Refusal, Rule, StandIn, denial, expect_client, signature
 from ._requests import asgi_address
 from ._responses import Admissions, App, Receive, Scope, Send, closing_at_shutdown, refuse
 
@@ -149,5 +149,4 @@ async def _respond(connection: HTTPConnection, error: Exception) -> Any:
     refusal = denial(error.result) if isinstance(error, RateLimited) else error.refusal
     if connection.scope["type"] == "websocket":
         return await refuse(refusal, connection.scope, connection.scope[_ADMISSIONS].send)
-    connection.scope[VERDICT].refused = True
     return Response(refusal.body, refusal.status, refusal.headers)

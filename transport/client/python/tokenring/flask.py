@@ -11,24 +11,27 @@ from __future__ import annotations
 
 import inspect
 import sys
+import threading
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial, wraps
 from typing import Any, TypeVar, cast
+from weakref import WeakSet
 
 import flask
-from werkzeug.exceptions import HTTPException
+from werkzeug.exceptions import HTTPException, TooManyRequests
 
 from ._address import Proxies
 from ._check import Costs, Limits, Result
 from ._errors import RateLimited, log
-from ._guard import RESULT, Admission, Counts, HeldBody, Refusal, StandIn, denial, expect_client, verdict_of
+from ._guard import RESULT, Admission, Counts, HeldBody, Refusal, StandIn, denial, expect_client
 from ._requests import wsgi_address
 from ._sync import Client
-from ._views import ViewRule, add_headers
+from ._views import ViewRule, add_headers, layers, verdict_for
 
 __all__ = ["Limiter"]
 
 _ADMISSIONS = "tokenring.admissions"  # its name in the environ: the checks whose slots are held, the innermost first
+_ROUTED = "tokenring.routed"  # likewise: the view, once Flask has called it
 
 View = TypeVar("View", bound=Callable[..., Any])
 
@@ -46,20 +49,23 @@ class Limiter:
         expect_client(client, Client)
         self.client = client
         self._proxies = Proxies(trusted_proxies, client_ip_header)
-        self._unverified: list[tuple[object, object]] = []  # views and their decorated forms, until the next request
+        self._decorated: list[tuple[ViewRule, Any, object]] = []  # each with its view, and the limited form of that
+        self._verified: WeakSet[flask.Flask] = WeakSet()  # applications whose routes have all their limits
+        self._verifying = threading.Lock()
         if app is not None:
             self.init_app(app)
 
     def init_app(self, app: flask.Flask) -> None:
         """Lets the checks see the response, and turns an uncaught RateLimited into a 429 unless you have a handler for it."""
+        app.before_request(partial(self._enforce_misplaced, app))
         if "tokenring" in app.extensions:
             return
         app.extensions["tokenring"] = self
         app.after_request_funcs.setdefault(None, []).insert(0, _finish)  # so it runs last, and sees the final status
         app.teardown_request(_tear_down)
-        app.before_request(self._report_misplaced)
+        setattr(app, "dispatch_request", partial(_dispatch, app.dispatch_request))
         if RateLimited not in app.error_handler_spec[None][None]:
-            app.register_error_handler(RateLimited, lambda error: _respond(denial(error.result)))
+            app.register_error_handler(RateLimited, _handle_denial)
 
     def address(self, request: flask.Request) -> str:
         """Returns the client's address as a key."""
@@ -69,7 +75,7 @@ class Limiter:
         self, limit: Limits | None = None, *, key: Callable[..., Any] | None = None, cost: Costs = 1,
         choose: Callable[..., Any] | None = None, counts: Counts | None = None,
     ) -> Callable[[View], View]:
-        """Returns a decorator that checks each request of a view. Put it below those of the route and of the login.
+        """Returns a decorator that checks each request of a view. Put it below that of the login.
 
         key gets the request and returns the key, or one for each limit, where None stands for the client's address. choose instead returns
         a whole Check, or SKIP. counts gets the status of the response, and the check is refunded if it returns False. A denial raises
@@ -81,18 +87,9 @@ class Limiter:
             if isinstance(view, (flask.Flask, flask.Blueprint)):
                 raise TypeError("limit decorates one view: expected limiter.limit_all(blueprint, ...)")
 
-            @wraps(view)
-            def limited(*args: Any, **kwargs: Any) -> Any:
-                handles_an_error = isinstance(sys.exc_info()[1], HTTPException)
-                try:
-                    self._admit(rule)
-                except _Refused as refused:
-                    if handles_an_error:  # Flask would turn a second one into a 500
-                        return refused.response
-                    raise
-                return flask.current_app.ensure_sync(view)(*args, **kwargs)
-
-            self._unverified.append((view, limited))
+            limited = self._limited(rule, view)
+            if not flask.has_request_context():
+                self._decorated.append((rule, view, limited))
             return cast(View, limited)
 
         return decorate
@@ -115,12 +112,27 @@ class Limiter:
 
         routes.before_request(admit)
 
-    def _admit(self, rule: ViewRule) -> None:
+    def _limited(self, rule: ViewRule, view: Callable[..., Any]) -> Callable[..., Any]:
+        @wraps(view)
+        def limited(*args: Any, **kwargs: Any) -> Any:
+            handles_an_error = isinstance(sys.exc_info()[1], HTTPException)
+            try:
+                self._admit(rule, view)
+            except _Refused as refused:
+                if handles_an_error:  # Flask would turn a second one into a 500
+                    return refused.response
+                raise
+            return flask.current_app.ensure_sync(view)(*args, **kwargs)
+
+        return limited
+
+    def _admit(self, rule: ViewRule, view: object = None) -> None:
         if "tokenring" not in flask.current_app.extensions:
             raise RuntimeError("the Limiter does not know this application: expected Limiter(client, app) or limiter.init_app(app)")
         request = flask.request
+        verdict = verdict_for(view, request.environ.get(_ROUTED, ()), request.environ)
         try:
-            admission = rule.admit(expect_client(self.client, Client), request, self.address(request), verdict_of(request.environ))
+            admission = rule.admit(expect_client(self.client, Client), request, self.address(request), verdict)
         except Refusal as refusal:
             raise _Refused(refusal) from None
         if admission:
@@ -129,13 +141,21 @@ class Limiter:
             if not admission.result.allowed:
                 raise _Denied(admission.result)
 
-    def _report_misplaced(self) -> None:
-        """Logs the views whose route has got them without their limit."""
-        decorated, self._unverified = self._unverified, []
-        routed = list(flask.current_app.view_functions.values()) if decorated else []
-        for view, limited in decorated:
-            if view in routed and not any(inspect.unwrap(one, stop=lambda inner: inner is limited) is limited for one in routed):
-                log.error("the view %s has no limit: expected @limiter.limit below the decorator of its route", getattr(view, "__name__", view))
+    def _enforce_misplaced(self, app: flask.Flask) -> None:
+        """Adds the limits whose decorator is above that of the route, which has therefore got the view without them."""
+        with self._verifying:
+            if app in self._verified:
+                return
+            self._verified.add(app)
+            routes = dict(app.view_functions)
+            in_place = {id(layer) for routed in routes.values() for layer in layers(routed)}
+            for rule, view, limited in self._decorated:
+                keeps_its_name = any(view is one for one in getattr(layers(view)[-1], "__globals__", {}).values())  # so limit has made a copy
+                if id(limited) in in_place or keeps_its_name:
+                    continue
+                for endpoint in (endpoint for endpoint, routed in routes.items() if routed in layers(view)):
+                    app.view_functions[endpoint] = self._limited(rule, app.view_functions[endpoint])
+                    log.warning("the route of %s has no limit below its decorator, so the one above it is enforced", endpoint)
 
 
 class _Refused(HTTPException):
@@ -147,15 +167,36 @@ class _Refused(HTTPException):
 
 
 class _Denied(RateLimited, _Refused):
-    code = 429  # for errorhandler(429)
+    code = 429  # Flask reads it from the class
 
     def __init__(self, result: Result) -> None:
         _Refused.__init__(self, denial(result))
         self.result = result
 
 
+def _dispatch(dispatch_request: Callable[[], object]) -> object:
+    """Calls the view. A denial of slot() or wait() becomes an HTTPException, since extensions turn any other error into a 500."""
+    flask.request.environ[_ROUTED] = [flask.current_app.view_functions.get(flask.request.endpoint or "")]
+    try:
+        return dispatch_request()
+    except RateLimited as error:
+        if type(error) is RateLimited:
+            raise _Denied(error.result) from error
+        raise
+
+
+def _handle_denial(error: RateLimited) -> flask.Response:
+    """Calls the application's errorhandler(429), if any. If _Denied were a TooManyRequests, that would hide its handler for RateLimited."""
+    app, refusal = flask.current_app, denial(error.result)
+    for scope in *flask.request.blueprints, None:
+        if handler := app.error_handler_spec[scope][429].get(TooManyRequests):
+            response = app.make_response(app.ensure_sync(handler)(TooManyRequests(refusal.message, _respond(refusal))))
+            add_headers(error.result, response.headers)
+            return response
+    return _respond(refusal)
+
+
 def _respond(refusal: Refusal) -> flask.Response:
-    verdict_of(flask.request.environ).refused = True
     return flask.Response(refusal.body, refusal.status, refusal.headers)
 
 

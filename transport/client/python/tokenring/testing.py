@@ -157,6 +157,9 @@ class _FakeNode(Sender):
                 self._used.subtract(self._leases.pop(lease))
         return valid
 
+    def bind(self, lease: str, timer: Timer) -> Steps[None]:
+        yield from ()  # its slots end with the process
+
     def keep(self, send: Callable[[], Steps[bool]], loss: str, charged: Sequence[str] = ()) -> Iterator[Spawn]:
         """Keeps nothing: only reset() ends the outage, and it forgets all usage."""
         log.error("%s: the test has called fail()", loss)

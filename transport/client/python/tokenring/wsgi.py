@@ -62,7 +62,8 @@ class RateLimitMiddleware:
             return start_response(status, [*headers, *headers_to_add(result, headers)], exc_info)
 
         if not result.allowed:
-            verdict.refused = self._denied != self._app  # a soft limit serves the request
+            if self._denied == self._app:  # a soft limit serves the request
+                verdict.refusal = None
             return (self._denied or partial(_refuse, denial(result)))(environ, start)
         try:
             body = self._run_app(environ, start)
@@ -90,6 +91,5 @@ class RateLimitMiddleware:
 
 
 def _refuse(refusal: Refusal, environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
-    verdict_of(environ).refused = True
     start_response(f"{refusal.status} {HTTPStatus(refusal.status).phrase}", list(refusal.headers.items()))
     return [] if environ["REQUEST_METHOD"] == "HEAD" else [refusal.body]
