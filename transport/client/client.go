@@ -304,6 +304,7 @@ func (c *Client) Close(ctx context.Context) error {
 	c.closeOnce.Do(func() {
 		c.awaitHolders(ctx)
 		c.awaitReconnect(ctx)
+		c.awaitHandshakes(ctx)
 		c.closed.Store(true)
 		c.ready()
 		c.end()
@@ -329,6 +330,11 @@ func (c *Client) Allow(ctx context.Context, limit, key string) (Answer, error) {
 // Check makes one check. A denial is a normal response, not an error. If the check is invalid, the error is an
 // [*Error]. Other errors are those of [Client.CheckAll].
 func (c *Client) Check(ctx context.Context, check Check) (Answer, error) {
+	c.refunded.note(&check)
+	return c.checkOne(ctx, check)
+}
+
+func (c *Client) checkOne(ctx context.Context, check Check) (Answer, error) {
 	var answers [1]Answer
 	if err := c.decide(ctx, []Check{check}, answers[:]); err != nil {
 		return Answer{}, err
@@ -343,6 +349,9 @@ func (c *Client) Check(ctx context.Context, check Check) (Answer, error) {
 //
 // A call with a charge or a refund ignores the end of ctx, so that a cancelled request is still billed. Config.Timeout bounds it.
 func (c *Client) CheckAll(ctx context.Context, checks []Check) ([]Answer, error) {
+	for i := range checks {
+		c.refunded.note(&checks[i])
+	}
 	answers := make([]Answer, len(checks))
 	if err := c.decide(ctx, checks, answers); err != nil {
 		return nil, err
@@ -356,9 +365,6 @@ func (c *Client) decide(ctx context.Context, checks []Check, answers []Answer) e
 	}
 	if slices.ContainsFunc(checks, func(check Check) bool { return check.settles() }) {
 		ctx = context.WithoutCancel(ctx)
-		for i := range checks {
-			c.refunded.note(&checks[i])
-		}
 	}
 	c.repeatHeldPauses(ctx, checks)
 	begin := time.Now()

@@ -65,3 +65,12 @@ func (c *connection) Close() error {
 	}
 	return errors.Join(c.direct.Close(), c.proxied.Close())
 }
+
+// awaitHandshakes lets the connections of a short job finish. A node cannot tell a handshake that is cut off from a rejected certificate.
+func (c *Client) awaitHandshakes(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, min(c.timeout/4, 250*time.Millisecond))
+	defer cancel()
+	for _, l := range c.allLinks() {
+		l.conn.chosen().WaitForStateChange(ctx, connectivity.Connecting)
+	}
+}

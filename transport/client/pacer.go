@@ -2,7 +2,7 @@ package client
 
 import (
 	"cmp"
-	"slices"
+	"fmt"
 	"sync"
 	"time"
 )
@@ -19,11 +19,10 @@ type pacer struct {
 
 // lastSeen is the client's estimate of a bucket, from the latest responses of the nodes.
 type lastSeen struct {
-	burst  int64         // tokens in a full bucket; 0 if unknown; -1 if the key is unlimited or the limit is not enforced
-	fill   time.Duration // time to refill an empty bucket, or Never
-	full   time.Time     // when the bucket is full again
-	site   string        // the limit's colocate_with, or else its name; only limits with the same site can reserve together
-	answer Answer        // the latest that was not degraded
+	burst int64         // tokens in a full bucket; 0 if unknown; -1 if the key is unlimited or the limit is not enforced
+	fill  time.Duration // time to refill an empty bucket, or Never
+	full  time.Time     // when the bucket is full again
+	site  string        // the limit's colocate_with, or else its name; only limits with the same site can reserve together
 }
 
 // learn records how fast each bucket in an answer refills, and how full it is.
@@ -35,24 +34,16 @@ func (p *pacer) learn(c *Check, a *Answer) {
 	}
 }
 
-// recall returns the latest answers for the limits of a check as one answer, or false if there is none for one of them.
-func (p *pacer) recall(c *Check) (Answer, bool) {
+// terms returns the latest parameters of some buckets as a text.
+func (p *pacer) terms(ids []rateID) (text string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	parts := make([]Answer, c.size())
-	for i := range parts {
-		b := p.buckets[c.rateAt(i)]
-		if b == nil || b.answer.Node == "" {
-			return Answer{}, false
+	for _, id := range ids {
+		if b := p.buckets[id]; b != nil {
+			text += fmt.Sprintln(b.burst, b.fill)
 		}
-		parts[i] = b.answer
 	}
-	a := parts[0]
-	a.canPause = slices.ContainsFunc(parts, func(part Answer) bool { return part.canPause })
-	if len(c.Limits) > 0 {
-		a.results = &parts
-	}
-	return a, true
+	return text
 }
 
 // isPossible reports whether earlier answers show that a check can be allowed: its limits are colocated, and no cost exceeds
@@ -151,9 +142,6 @@ func (p *pacer) update(id rateID, a *Answer) *lastSeen {
 		return b
 	}
 	b.site = cmp.Or(a.colocateWith, id.limit)
-	if !a.Degraded {
-		b.answer = *a
-	}
 	switch {
 	case a.ShadowDenied:
 		b.burst = -1

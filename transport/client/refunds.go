@@ -57,7 +57,7 @@ func (c *Client) Settle(ctx context.Context, check Check, a *Answer, limit strin
 	// Charge makes a refund count even while other callers hold reservations. A refund to a quota (Period is set) does not
 	// need that, since quotas have no reservations.
 	settlement.Charge = settlement.Period == ""
-	return c.Check(ctx, settlement)
+	return c.checkOne(ctx, settlement)
 }
 
 // mostRefunded bounds the buckets that ownRefunds remembers.

@@ -94,7 +94,7 @@ func (w *waiter) waitOnce(ctx context.Context) (Answer, error) {
 		return a, err
 	}
 	if w.ticket == nil && a.Wait > 0 {
-		line, costs := w.line(&a)
+		line, costs := w.line()
 		w.ticket = w.c.waiting.Join(line, a.Wait, costs...)
 	}
 	return a, w.await(ctx, a.canPause && a.Wait > longestBlindSleep)
@@ -134,29 +134,32 @@ type waiter struct {
 
 // line returns the waiter's queue in the waitlist, and its cost for each limit. Calls with the same key and limits, in
 // any order, share a queue and can take over each other's reservations.
-func (w *waiter) line(a *Answer) (line waitlist.Line, costs []int64) {
-	line.Key = w.check.keyAt(0)
-	parts := w.check.partsOf(a)
+func (w *waiter) line() (line waitlist.Line, costs []int64) {
+	line.Key, line.Terms = w.check.keyAt(0), w.c.pacer.terms(w.ids)
 	var names []string
 	for _, id := range w.ids {
 		i := max(slices.Index(w.check.Limits, id.limit), 0)
 		names = append(names, id.limit)
 		costs = append(costs, w.check.costAt(i))
-		line.Terms += fmt.Sprintln(parts[i].Burst, parts[i].FillTime)
 	}
 	line.Limit = strings.Join(names, ",")
 	return line, costs
 }
 
-// takeOver gives the call a reservation that another caller has abandoned, if there is one. A new one would lengthen the queue.
-func (w *waiter) takeOver(within time.Duration) (Answer, bool) {
-	a, ok := w.c.pacer.recall(&w.check)
-	if !ok || a.Locked || a.Banned || !w.c.pacer.isPossible(&w.check) {
-		return a, false
-	}
-	line, costs := w.line(&a)
+// takeOver gives the call a reservation that another caller has abandoned, unless a dry run shows that a new one would be earlier, as
+// after a refund.
+func (w *waiter) takeOver(ctx context.Context, within time.Duration) (Answer, bool) {
+	line, costs := w.line()
 	w.ticket = w.c.waiting.Standby(line, within, costs...)
 	if w.ticket == nil {
+		return Answer{}, false
+	}
+	trial := w.check
+	trial.DryRun, trial.MaxWait = true, max(time.Until(w.ticket.Start()), time.Millisecond)
+	a, err := w.c.Check(ctx, trial)
+	if err != nil || a.Allowed || a.Degraded || a.Locked || a.Banned {
+		w.ticket.Abandon()
+		w.ticket = nil
 		return a, false
 	}
 	wait := max(time.Until(w.ticket.Start()), 0)
@@ -233,7 +236,7 @@ func (w *waiter) reserve(ctx context.Context) (Answer, error) {
 	}
 	for denials := 1; ; denials++ {
 		within := reservable(ctx, min(timeLeft(w.bounded), bucket.LongestWait))
-		if a, ok := w.takeOver(within); ok {
+		if a, ok := w.takeOver(ctx, within); ok {
 			return a, nil
 		}
 		// Send at least 1 ms, so that the node rejects a limit that does not support reservations.

@@ -88,3 +88,19 @@ func TestMixedChargeWithoutAResponse(t *testing.T) {
 	}
 	d.log.await(t, "a charge of -3,5 ")
 }
+
+func TestWaitTakesOverNoStartThatARefundHasOvertaken(t *testing.T) {
+	n := harness.Start(t, harness.Config{Nodes: 1, Limits: workerLimits}).Nodes()[0]
+	each(t, []string{"go", "asyncio", "nodejs"}, func(t *testing.T, d *driver) {
+		c := d.connect("raise", patient, n)
+		await := func(tokens int64, patience time.Duration) reply {
+			return c.run(command{Op: "wait", Check: check{Limit: "tokens", Key: c.key("k"), Cost: &tokens}, CancelMS: patience.Milliseconds()})
+		}
+		estimate := await(40, harness.Slow)
+		await(20, 2*time.Second)
+		c.settle(estimate, "tokens", 1)
+		if r := await(5, harness.Slow); !r.Allowed || c.lacking(t, n, "k") != 26 {
+			t.Errorf("%+v, expected tokens at once", r)
+		}
+	})
+}

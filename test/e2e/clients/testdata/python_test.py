@@ -728,6 +728,7 @@ class Fake(unittest.TestCase):
         from django.urls import ResolverMatch
         from django.utils.decorators import method_decorator
         from django.views.decorators.cache import never_cache
+        from django.views.decorators.csrf import csrf_protect
         from tokenring.django import limit
         limited = limit("login", counts=lambda status: status != 302)
 
@@ -745,7 +746,8 @@ class Fake(unittest.TestCase):
 
         exempt = [
             limited(LoginView.as_view()), limited(never_cache(subclass(template_name="own").as_view())), limited(own("form_valid").as_view()),
-            on_dispatch(subclass(), limited), on_dispatch(subclass(), basic_auth, limited),
+            on_dispatch(subclass(), limited), on_dispatch(subclass(), basic_auth, limited), limited(csrf_protect(LoginView.as_view())),
+            on_dispatch(method_decorator([limited, never_cache], name="dispatch")(subclass()), limited),
         ]
         checked = [
             *(limited(own(name).as_view()) for name in ("get", "dispatch", "setup", "get_context_data")), limited(basic_auth(LoginView.as_view())),
@@ -776,11 +778,36 @@ class Fake(unittest.TestCase):
             def get(self, request):
                 return Method().get(request)
 
-        for name, view, billed in ("method", Method.as_view(), 0), ("class", denied(Helper.as_view()), 0), ("helper", Helper.as_view(), 1):
+        class Derived(method_decorator(denied, name="dispatch")(type("Base", (View,), {}))):
+            def dispatch(self, request):
+                return super().dispatch(request)
+
+        def without_wraps(inner):
+            return lambda request: inner(request)
+
+        unbilled = {"method": Method.as_view(), "class": denied(Helper.as_view()), "base": Derived.as_view()}
+        unbilled["plain"] = without_wraps(denied(lambda request: None))
+        for name, view in {**unbilled, "helper": Helper.as_view()}.items():
+            billed = int(name not in unbilled)
             request, view = RequestFactory().get("/"), limit("tokens", key=lambda: "django-" + name)(view)
             request.resolver_match = ResolverMatch(view, (), {})
             with override_settings(TOKENRING={"client": limiter}):
                 self.assertEqual((view(request).status_code, limiter.check("tokens", "django-" + name, cost=0).used), (429, billed), name)
+
+    def test_failover_to_a_name_that_resolves_later(self):
+        resolve, port = socket.getaddrinfo, os.environ["NODE"].rpartition(":")[2]
+        slowly = mock.patch("socket.getaddrinfo", lambda host, *args, **options: time.sleep(0.3) or resolve("127.0.0.1", *args, **options))
+        with slowly, self.assertLogs("tokenring"):
+            client = tokenring.Client(["http://127.0.0.1:1", f"http://slow.test:{port}"], timeout=60, on_failure="raise")
+            self.assertTrue(client.check("large", "k"))
+
+    def test_no_thread_before_uwsgi_forks(self):
+        uwsgi = mock.Mock(worker_id=lambda: 0, masterpid=os.getpid)
+        with socket.create_server(("127.0.0.1", 0)) as silent, mock.patch.dict("sys.modules", uwsgi=uwsgi), self.assertLogs("tokenring"):
+            before = set(threading.enumerate())
+            client = tokenring.Client([f"http://localhost:{silent.getsockname()[1]}"], timeout=0.1, on_failure="deny")
+            self.assertTrue(client.check("api", "k").degraded)
+            self.assertEqual(set(threading.enumerate()) - before, set())
 
     def test_late_response_is_not_read(self):
         """The response arrives at the moment at which the call has handed its exchange over, to be refunded."""

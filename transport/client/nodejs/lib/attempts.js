@@ -23,6 +23,8 @@ class Attempts {
     this.left = [];
     /** @type {Node[]} those that are not ready, and are the last resort */
     this.postponed = [];
+    /** @type {Node[]} */
+    this.tried = [];
     /** @type {string[]} */
     this.troubles = [];
     this.mayRetry = true;
@@ -70,14 +72,14 @@ class Attempts {
     const exchange = node.endpoint.send(request, false);
     await this.wait(node, exchange);
     if (exchange.reply) return this.read(node, request, exchange.reply);
-    this.fail(describe(exchange), exchange.sent);
+    const trouble = describe(exchange), { sent } = exchange;
     if (exchange.error === undefined && exchange.sent && request.ifLate) {
       exchange.stopSending();
       request.ifLate(exchange);
     } else {
       exchange.close();
     }
-    return null;
+    return this.fail(trouble, sent);
   }
 
   /**
@@ -90,7 +92,7 @@ class Attempts {
       node.up = true;
       return true;
     }
-    this.fail(trouble, false);
+    await this.fail(trouble, false);
     if (responded) {
       this.postponed.push(node);
       this.left.push(node);
@@ -120,8 +122,7 @@ class Attempts {
   read(node, request, reply) {
     const { status } = reply;
     if (status === 408) { // the node or this process has stalled, so the request is not to blame
-      this.fail("it gave up reading the request", false);
-      return null;
+      return this.fail("it gave up reading the request", false);
     }
     const body = parse(reply.text);
     const refusal = objectOf(body.error);
@@ -134,17 +135,18 @@ class Attempts {
     const wellFormed = request.body ? typeof body.allowed === "boolean" : "status" in body;
     if ((status !== 200 && status !== 429) || !wellFormed) {
       const detail = refusal.message ? `: ${String(refusal.message).slice(0, 200)}` : "";
-      this.fail(`status ${status}, and the response is not from a node's HTTP port${detail}`, status < 300 || status >= 500);
-      return null;
+      return this.fail(`status ${status}, and the response is not from a node's HTTP port${detail}`, status < 300 || status >= 500);
     }
     this.nodes.responded(node);
     return { body, reply };
   }
 
   /** @param {string} trouble @param {boolean} lost */
-  fail(trouble, lost) {
+  async fail(trouble, lost) {
     const [node] = this.left.splice(0, 1);
     node.failed();
+    this.tried.push(node);
+    if (this.left.length === 0) this.left = await this.nodes.inTurn(this.timer, this.tried); // other names may have resolved later
     this.troubles.push(`${node.name}: ${trouble}`);
     this.lost += Number(lost);
     if (trouble === TIMED_OUT) this.mayRetry = false;
@@ -156,6 +158,7 @@ class Attempts {
     }
     const triesOthersAtOnce = !lost && trouble !== TIMED_OUT && this.left.length > 0; // as after a refused connection
     if (!triesOthersAtOnce) this.nodes.overdue();
+    return null;
   }
 }
 

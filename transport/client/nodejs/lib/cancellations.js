@@ -2,7 +2,7 @@
 // The start times of aborted calls of wait(), which a node cannot take back. Later calls take them over.
 
 /** @typedef {import("./turns").Ticket} Ticket */
-/** @typedef {import("./core").Outcome & {start: number, call: import("./check").Call}} Reservation */
+/** @typedef {{start: number, call: import("./check").Call}} Reservation */
 
 const MAX_VACANCIES = 2000; // of a line
 const MAX_LINES = 256;

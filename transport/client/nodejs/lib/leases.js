@@ -142,13 +142,7 @@ class Leases {
    * @param {Hold} hold
    */
   async bind(hold) {
-    const renewal = this.held.has(hold) && !this.bound.has(hold) && await this.sender.bind(hold.lease);
-    if (!renewal) return;
-    this.bound.add(hold);
-    Promise.all([renewal.ended, sleep(1000, { ref: false })]).then(() => {
-      this.bound.delete(hold);
-      return this.bind(hold);
-    });
+    if (!this.bound.has(hold) && await this.sender.bind(hold.lease, () => this.held.has(hold))) this.bound.add(hold);
   }
 }
 

@@ -17,16 +17,8 @@ const SKIP = Symbol.for("tokenring.skip");
 const CHOICE_FIELDS = ["limit", "key", "cost", "plan", "anchorDay", "dryRun", "maxWait"];
 const LIMIT_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 
-/** @type {WeakMap<Res, number>} the status with which a check has refused a request, so that the earlier checks refund their quotas */
+/** @type {WeakMap<Res, {status: number, time: number}>} the refusals of requests, so that the earlier checks refund their quotas */
 const refusals = new WeakMap();
-
-/**
- * A program may send a refusal in its own form. With any other status, such as a redirect, it may have served the request.
- * @param {Res} res @param {number | undefined} status
- */
-function isRefusal(res, status) {
-  return refusals.has(res) && [refusals.get(res), 402, 403, 503].includes(status);
-}
 
 /**
  * @template {Req} In
@@ -75,11 +67,14 @@ function rateLimit(options) {
 
   /**
    * Refunds what does not count.
-   * @param {Out} res @param {number | undefined} status @param {Result} result @param {number} since when the request was checked
+   * @param {Out} res @param {number | undefined} status @param {Result} result
    */
-  async function refund(res, status, result, since) {
+  async function refund(res, status, result) {
+    const refusal = refusals.get(res);
+    // A program may send a refusal in its own form. With any other status, such as a redirect, it may have served the request.
+    const isRefused = refusal && status && [refusal.status, 402, 403, 503].includes(status);
     if (!isCounted(status)) await core.track(core.settlements.refundTakes(result));
-    else if (isRefusal(res, status)) await core.track(core.settlements.refundQuotas(result, since));
+    else if (isRefused) await core.track(core.settlements.refundQuotas(result, refusal.time));
   }
 
   /**
@@ -115,16 +110,15 @@ function rateLimit(options) {
     }
     describe(req, res, result);
     if (result.allowed) {
-      const since = performance.now();
       const ended = (/** @type {number | undefined} */ status) => {
-        core.returning(call, Promise.all([hold.release(), refund(res, status, result, since)]));
+        core.returning(call, Promise.all([hold.release(), refund(res, status, result)]));
       };
       const hasQuota = [result, ...result.results].some((part) => part.period);
       if (decision.lease || counts || hasQuota) followHandler(req, res, ended, hold.lapse);
       return true;
     }
     if (denied) {
-      refusals.set(res, 429);
+      refusals.set(res, { status: 429, time: performance.now() });
       await denied(req, res, (error) => {
         const passes = !error || error === "route" || error === "router"; // a soft limit serves the request
         if (passes) refusals.delete(res);
@@ -231,7 +225,7 @@ function refuse(res, status, code, message) {
   res.statusCode = status;
   res.setHeader("Content-Type", "application/json");
   res.setHeader("Cache-Control", "no-store");
-  refusals.set(res, status);
+  refusals.set(res, { status, time: performance.now() });
   res.end(`${JSON.stringify({ error: { code, message } })}\n`);
   return false;
 }

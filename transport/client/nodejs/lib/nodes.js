@@ -22,6 +22,7 @@ class Node {
     /** @type {boolean | undefined} whether its last request has succeeded */
     this.up = undefined;
     this.probeAt = 0;
+    this.nextTurn = 0; // it counts only while up is undefined
     this.probedAt = 0; // the start of its last probe in the background
     /** @type {Promise<void> | undefined} */
     this.probing = undefined;
@@ -111,23 +112,25 @@ class Nodes {
   }
 
   /**
-   * Gives all nodes. Those that have not failed take turns at the first place. It waits if no name has been resolved yet.
-   * @param {Timer} timer
+   * Gives the nodes that a call has not tried, and waits for the first lookups of names if there is none.
+   * Those that are up take turns at the first place. So do those without a request yet, but for one call at a time, since they may stall.
+   * @param {Timer} timer @param {Node[]} [tried]
    */
-  async inTurn(timer) {
+  async inTurn(timer, tried = []) {
     this.refresh(RESOLVE_EVERY);
-    let nodes = this.all();
-    while (nodes.length === 0 && timer.left > 0) {
-      const lookups = this.hosts.flatMap((host) => host.resolving ?? []);
-      if (lookups.length === 0) break;
+    const untried = () => this.all().filter((node) => !tried.includes(node));
+    let nodes = untried();
+    while (nodes.length === 0) {
+      const lookups = this.hosts.flatMap((host) => (host.nodes.length === 0 && host.resolving) || []);
+      if (lookups.length === 0 || timer.left <= 0) return [];
       await timer.wait(Promise.race(lookups), timer.timeout);
-      nodes = this.all();
+      nodes = untried();
     }
-    const usable = nodes.filter((node) => node.up !== false);
-    const first = usable.length > 0 ? usable : nodes;
-    const at = this.turn++ % first.length;
-    const ordered = first.slice(at).concat(first.slice(0, at), nodes.filter((node) => !first.includes(node)));
-    return ordered.slice(0, 1).concat(ordered.slice(1).sort((a, b) => Number(!a.up) - Number(!b.up)));
+    const now = performance.now(), due = nodes.filter((node) => node.up ?? now >= node.nextTurn);
+    const usable = due.length > 0 ? due : nodes, at = this.turn++ % usable.length;
+    const [first, ...others] = usable.slice(at).concat(usable.slice(0, at), nodes.filter((node) => !usable.includes(node)));
+    first.nextTurn = now + this.timeout;
+    return [first, ...others.sort((a, b) => Number(!a.up) - Number(!b.up))];
   }
 
   unresolved() {

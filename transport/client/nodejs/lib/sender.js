@@ -7,7 +7,7 @@ const { Denials } = require("./denials");
 const { Refused, Unavailable } = require("./errors");
 const { Nodes } = require("./nodes");
 const { MAX_CHECKS, MAX_SETTLEMENTS, Queue } = require("./queue");
-const { Timer } = require("./timer");
+const { Timer, sleep } = require("./timer");
 
 /** @typedef {import("./check").Call} Call */
 /** @typedef {import("./check").Decision} Decision */
@@ -17,7 +17,7 @@ const { Timer } = require("./timer");
 // Not X-RateLimit-Lease, with which a client could release its own slot.
 const HEADERS = ["RateLimit", "RateLimit-Policy", "Retry-After", "X-RateLimit-Limit", "X-RateLimit-Remaining", "X-RateLimit-Reset",
   "X-RateLimit-Degraded", "X-RateLimit-Shadow-Denied"];
-const BIND_WAIT = 200; // ms in which a node that cannot leave a renewal open has responded
+const BIND_WAIT = 250; // ms in which a renewal is sent, and a node that cannot leave it open has responded
 
 class Sender {
   /** @param {import("./settings").Settings} settings */
@@ -52,20 +52,22 @@ class Sender {
   }
 
   /**
-   * Sends a renewal that a node leaves open for a while. If its connection ends meanwhile, that node releases the lease.
-   * It gives nothing if the node is too old for that, or if the application's fetch would keep the process alive.
-   * @param {string} lease @returns {Promise<{ended: Promise<void>} | undefined>}
+   * Sends each node a renewal that it leaves open for a while. If that connection ends meanwhile, the node releases the lease.
+   * It gives false if the nodes are too old for that, or if the application's fetch would keep the process alive.
+   * @param {string} lease @param {() => boolean} isHeld
    */
-  async bind(lease) {
-    if (this.settings.fetch) return undefined;
-    const timer = new Timer(this.settings.timeout), headers = { ...this.settings.headers, Prefer: "release-on-close" };
-    for (const node of await this.nodes.inTurn(timer)) {
-      const exchange = node.endpoint.send({ method: "PUT", path: pathOf(lease), headers }, true);
-      do await timer.wait(exchange.ended, timer.spent + BIND_WAIT);
-      while (!exchange.sent && exchange.error === undefined && timer.left > 0);
-      if (exchange.error === undefined) return exchange.reply ? undefined : exchange;
-    }
-    return { ended: Promise.resolve() }; // the caller tries again
+  async bind(lease, isHeld) {
+    if (this.settings.fetch) return false;
+    const request = { method: "PUT", path: pathOf(lease), headers: { ...this.settings.headers, Prefer: "release-on-close" } };
+    /** @param {import("./nodes").Node} node */
+    const renew = (node) => {
+      const exchange = node.endpoint.send(request, true);
+      Promise.all([exchange.ended, sleep(1000, { ref: false })]).then(() => void (isHeld() && renew(node)));
+      return exchange;
+    };
+    const timer = new Timer(BIND_WAIT), renewals = (await this.nodes.inTurn(timer)).map(renew);
+    await timer.wait(Promise.all(renewals.map(({ ended }) => ended)), timer.timeout);
+    return !renewals.some(({ reply }) => reply) || renewals.some(({ reply, error }) => !reply && error === undefined);
   }
 
   /** Ends the probes and closes the idle connections. A later call starts anew. */

@@ -127,7 +127,7 @@ class FakeNode extends Sender {
   }
 
   async bind() {
-    return { ended: new Promise(() => {}) }; // its slots end with the process
+    return true; // its slots end with the process
   }
 
   reach() {

@@ -85,7 +85,7 @@ class Waiter {
   async reserve() {
     for (let denials = 1; ; denials++) {
       if (this.mustQueue()) await this.awaitTurn();
-      const { decision, result } = this.takeOver() ?? await this.check();
+      const { decision, result } = await this.takeOver() ?? await this.check();
       if (this.signal?.aborted) throw this.signal.reason;
       if (result.allowed) return { decision, result };
       const retry = result.retryAfterMs;
@@ -128,20 +128,28 @@ class Waiter {
       decision.wait_ms = delay;
     }
     this.start = performance.now() + (decision.wait_ms ?? 0);
-    this.reservation = result.degraded ? undefined : { start: this.start, call, decision, result };
+    this.reservation = result.degraded ? undefined : { start: this.start, call };
     return { decision, result };
   }
 
-  /** Takes the start time of an aborted call, if there is one. A new reservation would lengthen the queue. */
-  takeOver() {
-    const { core, call } = this;
-    this.reservation = core.pauses.denial(call) ? undefined : core.cancellations.take(this.ticket, this.left);
-    if (!this.reservation) return undefined;
-    const { start, decision: granted, result: { headers } } = this.reservation;
-    this.start = start;
-    const results = granted.results && call.limits.flatMap((limit) => granted.results?.find((part) => part.limit === limit) ?? []);
-    const decision = { ...granted, results, wait_ms: start - performance.now() };
-    const result = resultOf(decision, headers);
+  /** Takes the start time of an aborted call, unless a dry run shows that a new one would be earlier, as after a refund. */
+  async takeOver() {
+    const { core, call, ticket } = this;
+    const vacant = this.reservation = core.cancellations.take(ticket, this.left);
+    if (!vacant) return undefined;
+    /** @type {import("./check").Mode} */
+    const mode = { dry_run: true, max_wait_ms: Math.max(Math.floor(vacant.start - performance.now()), 1) };
+    const trial = new Call({ limit: call.several ? call.limits : call.limits[0], key: call.keys, cost: call.costs, plan: call.plan }, mode);
+    const { decision: denial, result: { headers } } = await core.check(trial);
+    if (denial.allowed || denial.degraded || denial.locked || denial.banned || denial.paused_for_ms) {
+      core.cancellations.add(ticket, vacant);
+      this.reservation = undefined;
+      return undefined;
+    }
+    this.start = vacant.start;
+    const grant = { allowed: true, retry_after_ms: 0, wait_ms: Math.max(vacant.start - performance.now(), 0) };
+    const decision = { ...denial, ...grant, results: denial.results?.map((part) => ({ ...part, ...grant })) };
+    const result = resultOf(decision, Object.fromEntries(Object.entries(headers).filter(([name]) => name !== "Retry-After")));
     noteTakes(call, decision, result, "yes");
     return { decision, result };
   }

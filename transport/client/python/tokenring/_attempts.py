@@ -36,6 +36,7 @@ class Attempts:
     def __init__(self, nodes: Nodes, timer: Timer) -> None:
         self._nodes, self._timer = nodes, timer
         self._left: list[Node] = []
+        self._tried: set[Node] = set()
         self._troubles: list[str] = []
         self._postponed: set[Node] = set()
         self._may_retry = True
@@ -136,6 +137,8 @@ class Attempts:
     def _fail(self, trouble: str, lost: bool) -> Steps[None]:
         node = self._left.pop(0)
         node.failed()
+        self._tried.add(node)
+        self._left = self._left or (yield from self._nodes.in_turn(self._timer, self._tried))  # other names may have resolved later
         self._troubles.append(f"{node.name}: {trouble}")
         self.lost += lost
         self._may_retry &= trouble != TIMED_OUT

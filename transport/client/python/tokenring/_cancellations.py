@@ -8,7 +8,6 @@ import time
 from collections.abc import Hashable
 from dataclasses import dataclass
 
-from ._check import Result
 from ._turns import Ticket
 
 MAX_VACANCIES = 2000  # of a line
@@ -19,7 +18,6 @@ MAX_LINES = 256
 class Reservation:
     start: float  # on the monotonic clock
     costs: dict[str, int]  # by limit
-    result: Result
 
 
 class Cancellations:

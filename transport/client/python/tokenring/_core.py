@@ -36,7 +36,7 @@ class Core:
     def __init__(self, settings: Settings, sender: Sender) -> None:
         self.settings, self.sender = settings, sender
         self.settlements = Settlements(sender, settings.on_failure)
-        self.leases = Leases(sender, settings.timeout)
+        self.leases = Leases(sender)
         self.pacer = Pacer()
         self.cancellations = Cancellations()
         self._late: set[Exchange] = set()

@@ -70,6 +70,10 @@ class Verdict:
     """What the checks in front of a request's handler share, so that the earlier ones refund their quotas if a later one refuses it."""
 
     refusal: int | None = None  # the status with which the latest check has refused the request
+    at: float = 0  # when it has decided, on the monotonic clock
+
+    def decide(self, refusal: int | None) -> None:
+        self.refusal, self.at = refusal, time.monotonic()
 
     def is_response(self, status: int) -> bool:
         """A program may send a refusal in its own form. With any other status, such as a redirect, it may have served the request."""
@@ -158,8 +162,8 @@ class _Bill:
 
     def __init__(self, rule: Rule, verdict: Verdict, result: Result) -> None:
         self._counts, self._verdict, self._result = rule.counts, verdict, result
-        self._open, self._since = result.allowed, time.monotonic()
-        verdict.refusal = None if result.allowed else 429
+        self._open = result.allowed
+        verdict.decide(None if result.allowed else 429)
 
     def refund(self, core: Core, status: int) -> Steps[None] | None:
         """Returns the refund that is due for a response, if any."""
@@ -170,11 +174,11 @@ class _Bill:
         if not isinstance(counts, bool):  # a function that returns nothing would turn the limit off
             raise TypeError(f"counts returned {type(counts).__name__}: expected True or False")
         if counts:
-            if not self._verdict.is_response(status) or core.settlements.has_refunded(self._result, self._since):
+            if not self._verdict.is_response(status):
                 return None
             # Only quotas bill, and have a period. Rates and windows guard against floods, also of refused requests.
-            takes = self._result._unsettled
-            takes[:] = [take if take.period else replace(take, refundable=False) for take in takes]
+            takes, refunded = self._result._unsettled, core.settlements.refunded_since(self._verdict.at)
+            takes[:] = [take if take.period and take.call.buckets[take.at] not in refunded else replace(take, refundable=False) for take in takes]
         return core.settlements.refund_takes(self._result)
 
 
@@ -255,7 +259,7 @@ def _call(core: Core, check: object, address: str, verdict: Verdict) -> Call:
 
 
 def _invalid(core: Core, error: Refused, verdict: Verdict) -> Refusal:
-    verdict.refusal = 400
+    verdict.decide(400)
     core.sender.complain("requests get a 400, since their check is not valid", error)
     return Refusal(400, error.code, error.message)
 
@@ -267,7 +271,7 @@ def _unchecked(core: Core, call: Call, error: Error, verdict: Verdict) -> Result
     passes = core.settings.on_failure == "allow"
     core.sender.complain("rate limit check failed, so requests " + ("pass without a limit" if passes else "get a 503"), error)
     if not passes:
-        verdict.refusal = 503
+        verdict.decide(503)
         raise Refusal(503, "unavailable", "the rate limit could not be checked") from None
     result = call.undecided(True)
     call.note_takes(result, delivered=False)

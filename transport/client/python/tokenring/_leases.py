@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import math
 from functools import partial
 
 from ._check import Call, Result
 from ._errors import Error, Refused, Unavailable
-from ._http import Exchange
 from ._sender import Sender
-from ._steps import Await, Sleep, Spawn, Steps, Timer
+from ._steps import Steps
 
 _LOSS = "a slot could not be released, so it stays taken until its lease expires"
 
@@ -17,8 +15,8 @@ _LOSS = "a slot could not be released, so it stays taken until its lease expires
 class Leases:
     """Threads share it without a lock: each lease is removed once."""
 
-    def __init__(self, sender: Sender, timeout: float) -> None:
-        self._sender, self._timeout = sender, timeout
+    def __init__(self, sender: Sender) -> None:
+        self._sender = sender
         self._held: dict[str, tuple[Call, Result]] = {}
         self._bound: set[str] = set()  # to the life of this process
 
@@ -56,18 +54,9 @@ class Leases:
 
     def bind_all(self) -> Steps[None]:
         """Has a node release the held leases when this process ends. No exit handler runs after a signal, or in a forked job."""
-        timer = Timer(self._timeout)
-        for lease in set(self._held) - self._bound:
-            self._bound.add(lease)
-            yield Spawn(self._stay_bound(lease, (yield from self._sender.bind(lease, timer))))
-
-    def _stay_bound(self, lease: str, exchange: Exchange | None) -> Steps[None]:
-        timer = Timer(self._timeout)
-        if exchange:
-            yield Await(exchange, timer, math.inf)  # giving up would release the lease
-        yield Sleep(max(1 - timer.spent, 0))  # an older node responds at once
-        self._bound.discard(lease)
-        yield from self.bind_all()
+        earlier, self._bound = self._bound, set(self._held)
+        if leases := self._bound - earlier:
+            yield from self._sender.bind(leases, lambda lease: lease in self._held)
 
     def release_all(self) -> Steps[None]:
         for lease in list(self._held):

@@ -12,7 +12,7 @@ import socket
 import ssl
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from dataclasses import dataclass
 from urllib.parse import quote, urlsplit
 
@@ -21,7 +21,7 @@ import h11
 from ._breaker import Breaker
 from ._errors import log
 from ._http import Endpoint, Exchange, Headers, Response
-from ._steps import Await, Sleep, Spawn, Steps, Timer
+from ._steps import Await, Sleep, Spawn, Steps, Timer, start_thread
 
 PROBE_EVERY = 1.0  # seconds between probes of a node that has failed while others respond
 PROBE_PAUSE = 0.2  # seconds between the probes of a node while the breaker is open
@@ -86,6 +86,7 @@ class Node:
         self.endpoint = Endpoint(ip, url.port, tls if url.secure else None, url.host)
         self.up: bool | None = None  # whether its last request has succeeded, or None before the first
         self.probe_at = 0.0  # on the monotonic clock
+        self.next_turn = 0.0  # likewise; it counts only while up is None
         self.probing = False
         self.probed_at = 0.0  # the start of its last probe in the background
         self.reported = False  # its failure is logged
@@ -122,9 +123,7 @@ class _Host:
     def refresh(self, max_age: float) -> None:
         if not self.resolving and time.monotonic() - self._resolved_at > (max_age if self.nodes else PROBE_PAUSE):
             self.resolving = True
-            try:
-                threading.Thread(target=self._resolve, name="tokenring-resolve", daemon=True).start()
-            except RuntimeError:  # the interpreter is exiting
+            if not start_thread(threading.Thread(target=self._resolve, name="tokenring-resolve", daemon=True)):
                 self._resolve()
 
     def _resolve(self) -> None:
@@ -166,17 +165,24 @@ class Nodes:
     def _all(self) -> list[Node]:
         return [node for host in self._hosts for node in host.nodes]
 
-    def in_turn(self, timer: Timer) -> Steps[list[Node]]:
-        """Returns all nodes. Those that have not failed take turns at the first place. It waits if no name has been resolved yet."""
+    def in_turn(self, timer: Timer, tried: Container[Node] = ()) -> Steps[list[Node]]:
+        """Returns the nodes that a call has not tried, and waits for the first lookups of names if there is none.
+
+        Those that are up take turns at the first place. So do those without a request yet, but for one call at a time, since they may stall.
+        """
         self._refresh(RESOLVE_EVERY)
-        while not (nodes := self._all()) and timer.left > 0 and any(host.resolving for host in self._hosts):
+        while not (nodes := [node for node in self._all() if node not in tried]):
+            if timer.left <= 0 or not any(host.resolving and not host.nodes for host in self._hosts):
+                return []
             began = time.monotonic()
             yield Sleep(min(0.001 + timer.spent / 10, timer.slice))
             timer.count_slice(began)
-        first = [node for node in nodes if node.up is not False] or nodes
-        at = next(self._turns) % max(len(first), 1)
-        ordered = first[at:] + first[:at] + [node for node in nodes if node not in first]
-        return ordered[:1] + sorted(ordered[1:], key=lambda node: not node.up)
+        now = time.monotonic()
+        usable = [node for node in nodes if node.up or node.up is None and now >= node.next_turn] or nodes
+        at = next(self._turns) % len(usable)
+        first, *others = usable[at:] + usable[:at] + [node for node in nodes if node not in usable]
+        first.next_turn = now + self._timeout
+        return [first, *sorted(others, key=lambda node: not node.up)]
 
     def unresolved(self) -> list[str]:
         return [f"{host.url}: {host.trouble or 'resolving its name ' + TIMED_OUT}" for host in self._hosts if not host.nodes]

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import dataclasses
+import math
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import cast
 from urllib.parse import quote
 
@@ -14,10 +15,10 @@ from ._check import Call, Decision, Result, result_of
 from ._denials import Denials
 from ._errors import Complaints, Refused, Unavailable
 from ._http import Exchange
-from ._nodes import Nodes
+from ._nodes import Node, Nodes
 from ._queue import MAX_CHECKS, MAX_SETTLEMENTS, Queue
 from ._settings import Settings
-from ._steps import SHORTEST_SLICE, Await, Spawn, Steps, TakeTurn, Timer
+from ._steps import SHORTEST_SLICE, Await, Sleep, Spawn, Steps, TakeTurn, Timer
 
 _HEADERS = {name.lower().encode(): name for name in (
     "RateLimit", "RateLimit-Policy", "Retry-After", "X-RateLimit-Limit", "X-RateLimit-Remaining", "X-RateLimit-Reset",
@@ -134,15 +135,25 @@ class Sender:
             turn.end()
         return True
 
-    def bind(self, lease: str, timer: Timer) -> Steps[Exchange | None]:
-        """Sends a renewal that a node leaves open for a while. If its connection ends meanwhile, that node releases the lease."""
-        for node in (yield from self.nodes.in_turn(timer)):
-            exchange = node.request("PUT", _path_of(lease), [*self._settings.headers, (b"Prefer", b"release-on-close")])
-            while not exchange.sent and exchange.outcome is None and timer.left > 0:
+    def bind(self, leases: Iterable[str], is_held: Callable[[str], bool]) -> Steps[None]:
+        """Sends each node a renewal that it leaves open for a while. If that connection ends meanwhile, the node releases the lease."""
+        timer = Timer(self._settings.timeout / 4)
+        headers = [*self._settings.headers, (b"Prefer", b"release-on-close")]
+
+        def repeat(node: Node, lease: str, exchange: Exchange) -> Steps[None]:
+            while is_held(lease):
+                waited = Timer(self._settings.timeout)
+                yield Await(exchange, waited, math.inf)  # giving up would release the lease
+                yield Sleep(max(1 - waited.spent, 0))  # an older node responds at once
+                exchange = node.request("PUT", _path_of(lease), headers)
+
+        nodes = yield from self.nodes.in_turn(timer)
+        renewals = [(node, lease, node.request("PUT", _path_of(lease), headers)) for lease in leases for node in nodes]
+        while timer.left > 0 and (unsent := [exchange for *_, exchange in renewals if not exchange.sent and exchange.outcome is None]):
+            for exchange in unsent:
                 yield Await(exchange, timer, timer.spent + SHORTEST_SLICE)
-            if not isinstance(exchange.outcome, Exception):
-                return exchange
-        return None
+        for renewal in renewals:
+            yield Spawn(repeat(*renewal))
 
 
 def _path_of(lease: str) -> str:

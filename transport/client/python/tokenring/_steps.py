@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import os
+import sys
+import threading
 import time
 from collections.abc import Callable, Generator
 from concurrent.futures import Future
@@ -80,3 +83,16 @@ class TakeTurn:
 T = TypeVar("T")
 Step = Await | Sleep | Spawn | TakeTurn
 Steps = Generator[Step, None, T]
+
+
+def start_thread(thread: threading.Thread) -> bool:
+    """Starts a thread, unless the interpreter is exiting or uWSGI is loading the application. A worker forked beside a thread can hang."""
+    uwsgi = sys.modules.get("uwsgi")
+    is_before_fork = uwsgi and hasattr(uwsgi, "masterpid") and uwsgi.worker_id() == 0 and uwsgi.masterpid() in (0, os.getpid())
+    if is_before_fork and threading.current_thread() is threading.main_thread():
+        return False
+    try:
+        thread.start()
+    except RuntimeError:
+        return False
+    return True

@@ -21,7 +21,7 @@ from ._http import FAILURES, READ_SIZE, Connection, Exchange
 from ._queue import MAX_IN_FLIGHT
 from ._sender import Sender
 from ._settings import Settings
-from ._steps import LANES, Await, Sleep, Spawn, Step, Steps, T
+from ._steps import LANES, Await, Sleep, Spawn, Step, Steps, T, start_thread
 from ._turns import Turns
 
 
@@ -33,12 +33,19 @@ class Runner:
         self._pid = os.getpid()
         self._turns = {lane: threading.Semaphore(MAX_IN_FLIGHT) for lane in LANES}
         self._essential: set[threading.Thread] = set()
+        self._unstarted: list[Spawn] = []  # for a later call from a thread that may start them
         self.waiters = Turns()
         _runners.add(self)
 
     def in_this_process(self) -> Runner:
         """Parent and child of a fork would read each other's responses, and repeat each other's charges."""
-        return self if self._pid == os.getpid() else Runner(self.core.forked())
+        if self._pid != os.getpid():
+            return Runner(self.core.forked())
+        if self._unstarted:
+            with suppress(IndexError):  # another thread has taken the rest
+                for _ in range(len(self._unstarted)):
+                    self.spawn(self._unstarted.pop(0))
+        return self
 
     def run(self, steps: Steps[T], essential: bool = False) -> T:
         """Essential steps go on in the background if their caller is interrupted, as by gevent or a signal."""
@@ -88,10 +95,10 @@ class Runner:
                 self._essential.discard(thread)
 
         thread = threading.Thread(target=run, name="tokenring", daemon=True)
-        with suppress(RuntimeError):  # the interpreter is exiting
-            thread.start()
-            if step.essential and thread.is_alive():
-                self._essential.add(thread)
+        if not start_thread(thread):
+            self._unstarted.append(step)
+        elif step.essential and thread.is_alive():
+            self._essential.add(thread)
 
     def close(self) -> None:
         self.run(self.core.await_late())

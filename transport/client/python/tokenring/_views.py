@@ -10,6 +10,11 @@ from ._check import Costs, Limits, Result
 from ._guard import LISTS, SKIP, Admission, Counts, Rule, Verdict, accepts, headers_to_add, verdict_of
 from ._sync import Client
 
+# The methods to which the generic views of Django REST framework pass a request at once.
+_GENERIC_ACTIONS = {
+    "get": ["list", "retrieve"], "post": ["create"], "put": ["update"], "patch": ["partial_update", "update"], "delete": ["destroy"],
+}
+
 
 class ViewRule(Rule):
     """A rule whose functions take the framework's request, or no argument."""
@@ -44,9 +49,10 @@ def verdict_for(view: object, routed: Sequence[object], environ: MutableMapping[
 
 def _is_handler(function: object, routed: Any, method: str) -> bool:
     method = method.lower().replace("head", "get")
-    view_class = getattr(routed, "view_class", None) or getattr(routed, "cls", None)
-    names = ["dispatch", "dispatch_request", method, getattr(routed, "actions", {}).get(method, method)]
-    if any(function is layers(one)[-1] for one in [routed, *(getattr(view_class, name, None) for name in names)]):
+    view_class: type | None = getattr(routed, "view_class", None) or getattr(routed, "cls", None)
+    names = [method, getattr(routed, "actions", {}).get(method, method), *_GENERIC_ACTIONS.get(method, ())]
+    dispatchers = [vars(base).get(name) for base in getattr(view_class, "__mro__", ()) for name in ("dispatch", "dispatch_request")]
+    if any(function is layers(one)[-1] for one in [routed, *dispatchers, *(getattr(view_class, name, None) for name in names)]):
         return True
     # api_view of Django REST framework hides its function in a class of the same name.
     return view_class is not None and view_class.__name__ == getattr(function, "__name__", None)

@@ -11,7 +11,7 @@ from concurrent.futures import Future
 from contextlib import suppress
 
 from ._cancellations import Reservation
-from ._check import Call, Result, result_of
+from ._check import Call, Decision, Result, result_of
 from ._core import Core
 from ._errors import Error, RateLimited, duration, invalid
 from ._pauses import starts_inside
@@ -82,7 +82,7 @@ class Waiter:
         denials = itertools.count(1)
         while True:
             yield from self._await_turn()
-            result = self._take_over() or (yield from self._check())
+            result = (yield from self._take_over()) or (yield from self._check())
             if result.allowed:
                 return result
             retry = result.retry_after
@@ -114,19 +114,26 @@ class Waiter:
                 return delay
             result._body["wait_ms"] = math.ceil(delay * 1000)
         self._start = time.monotonic() + _reserved(result)
-        self._reservation = None if result.degraded else Reservation(self._start, dict(zip(call.limits, call.costs)), result)
+        self._reservation = None if result.degraded else Reservation(self._start, dict(zip(call.limits, call.costs)))
         return result
 
-    def _take_over(self) -> Result | None:
-        """Takes the start time of a cancelled call, if there is one. A new reservation would lengthen the queue."""
-        call, is_paused = self._call, self._core.pauses.denial(self._call) is not None
-        self._reservation = None if is_paused else self._core.cancellations.take(self._ticket, self._left)
-        if self._reservation is None:
+    def _take_over(self) -> Steps[Result | None]:
+        """Takes the start time of a cancelled call, unless a dry run shows that a new one would be earlier, as after a refund."""
+        core, call = self._core, self._call
+        vacant = self._reservation = core.cancellations.take(self._ticket, self._left)
+        if vacant is None:
             return None
-        self._start, body = self._reservation.start, copy.deepcopy(self._reservation.result._body)
-        body["wait_ms"] = math.ceil((self._start - time.monotonic()) * 1000)
-        body.get("results", []).sort(key=lambda part: call.limits.index(part["limit"]))
-        result = result_of(body, self._reservation.result.headers)
+        trial = copy.copy(call)
+        trial.mode = {"dry_run": True, "max_wait_ms": max(int((vacant.start - time.monotonic()) * 1000), 1)}
+        denial = yield from core.check(trial)
+        if denial.allowed or denial.degraded or denial.locked or denial.banned or denial.paused_for:
+            core.cancellations.add(self._ticket, vacant)
+            self._reservation = None
+            return None
+        self._start, body = vacant.start, denial._body
+        for part in body, *body.get("results", ()):
+            part.update(Decision(allowed=True, retry_after_ms=0, wait_ms=max(math.ceil((vacant.start - time.monotonic()) * 1000), 0)))
+        result = result_of(body, {name: value for name, value in denial.headers.items() if name != "Retry-After"})
         call.note_takes(result, delivered=True)
         return result
 

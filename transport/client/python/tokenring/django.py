@@ -43,7 +43,6 @@ __all__ = ["RateLimitMiddleware", "address", "limit"]
 _FAILED = "tokenring.failed"  # its name in request.META: the checks of views that have raised an exception, or whose template may
 _OF_THE_RULE = ("limit", "key", "cost", "choose", "counts")
 _NAMES = ("client", "trusted_proxies", "client_ip_header", *_OF_THE_RULE)
-_HARMLESS_DECORATORS = ("django.views.decorators.", __name__)  # modules
 _NOT_RUN_FOR_THE_FORM = {"post", "put", "form_valid", "form_invalid", "get_success_url", "__dict__", "__weakref__"}
 
 _thread = threading.local()  # its `releases` are due at the end of the request to which Django has given the thread
@@ -237,8 +236,9 @@ def _is_only_login_form(view: object, routed: object) -> bool:
     view_class: type = getattr(routed, "view_class", object)
     if views is None or not issubclass(view_class, views.LoginView):
         return False
-    limited = next((one for one in layers(view) if inspect.isfunction(one) and not _defined_in(one).startswith(_HARMLESS_DECORATORS)), None)
-    if limited and limited in (views.LoginView.dispatch, views.LoginView.get):  # by method_decorator, which overrides that method
+    own_methods = views.LoginView.dispatch, views.LoginView.get
+    limited = next((one for one in layers(view) if inspect.isfunction(one) and (one in own_methods or not _is_harmless(one))), None)
+    if limited and limited in own_methods:  # by method_decorator, which overrides that method
         unchecked = {"dispatch", limited.__name__}
     elif _defined_in(limited) == "django.views.generic.base" and getattr(limited, "view_class", None) is view_class:  # by as_view
         unchecked = set()
@@ -247,6 +247,15 @@ def _is_only_login_form(view: object, routed: object) -> bool:
     own = [vars(one) for one in view_class.__mro__ if not one.__module__.startswith(("django.", "builtins"))]
     methods = {name for members in own for name, member in members.items() if hasattr(member, "__get__")}
     return methods & {*dir(views.LoginView), "head"} <= unchecked | _NOT_RUN_FOR_THE_FORM
+
+
+def _is_harmless(wrapper: Callable[..., object]) -> bool:
+    """Whether a function is the wrapper of a decorator that has only code of Django or of this module."""
+    if _defined_in(wrapper) != "django.utils.decorators":
+        return _defined_in(wrapper).startswith(("django.views.decorators.", __name__))
+    applied = inspect.getclosurevars(wrapper).nonlocals  # by method_decorator or decorator_from_middleware
+    parts = applied.get("decorators") or [applied.get("middleware")]
+    return all(getattr(part, "__module__", "").startswith(("django.", __name__)) for part in parts)
 
 
 def _defined_in(function: object) -> str:

@@ -153,7 +153,8 @@ class Limiter:
                 keeps_its_name = any(view is one for one in getattr(layers(view)[-1], "__globals__", {}).values())  # so limit has made a copy
                 if id(limited) in in_place or keeps_its_name:
                     continue
-                for endpoint in (endpoint for endpoint, routed in routes.items() if routed in layers(view)):
+                missed = [name for name, routed in routes.items() if routed in layers(view) or getattr(routed, "view_class", None) is view]
+                for endpoint in missed:
                     app.view_functions[endpoint] = self._limited(rule, app.view_functions[endpoint])
                     log.warning("the route of %s has no limit below its decorator, so the one above it is enforced", endpoint)
 

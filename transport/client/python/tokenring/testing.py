@@ -14,7 +14,7 @@ import math
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Literal, cast
 
@@ -157,7 +157,7 @@ class _FakeNode(Sender):
                 self._used.subtract(self._leases.pop(lease))
         return valid
 
-    def bind(self, lease: str, timer: Timer) -> Steps[None]:
+    def bind(self, leases: Iterable[str], is_held: Callable[[str], bool]) -> Steps[None]:
         yield from ()  # its slots end with the process
 
     def keep(self, send: Callable[[], Steps[bool]], loss: str, charged: Sequence[str] = ()) -> Iterator[Spawn]:
