@@ -5,8 +5,10 @@ import (
 	"crypto/tls"
 	"fmt"
 	"math"
+	"net"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -52,6 +54,26 @@ func (c *EnvoyCallers) networks() identity.Networks {
 	return identity.Networks{Prefixes: c.defaults}
 }
 
+// ownAddresses has the addresses of this machine, as Envoy writes them.
+var ownAddresses = sync.OnceValue(func() map[string]bool {
+	own := map[string]bool{}
+	addrs, _ := net.InterfaceAddrs() // without them, an Envoy needs --envoy-callers, and the refusal says so
+	for _, addr := range addrs {
+		host, _, _ := strings.Cut(addr.String(), "/")
+		own[host] = true
+	}
+	return own
+})
+
+// withoutOwnAddress removes the X-Forwarded-For with which an Envoy on this machine names itself. Loopback is a trusted proxy by
+// default, so on a machine with a public address that Envoy would pass for a stranger behind a proxy.
+func withoutOwnAddress(e identity.Evidence) identity.Evidence {
+	if e.Peer.IsLoopback() && len(e.ForwardedFor) == 1 && ownAddresses()[e.ForwardedFor[0]] {
+		e.ForwardedFor = nil
+	}
+	return e
+}
+
 // ExpectsEnvoy reports whether a gRPC connection is known to be that of an Envoy before its first call: the operator
 // has listed its address, or its calls need no credential. The peer of a Unix socket has the zero address.
 func (g *Gate) ExpectsEnvoy(callers *EnvoyCallers, peer netip.Addr) bool {
@@ -65,7 +87,7 @@ func (g *Gate) ExpectsEnvoy(callers *EnvoyCallers, peer netip.Addr) bool {
 // AdmitEnvoy identifies the sender of a request to Envoy's rate limit service. Such requests choose their own keys, which
 // only trusted callers may do, so any other sender gets an error.
 func (g *Gate) AdmitEnvoy(callers *EnvoyCallers, e identity.Evidence) (identity.Client, error) {
-	client, err := g.config.Identity.AdmitFrom(e, callers.networks())
+	client, err := g.config.Identity.AdmitFrom(withoutOwnAddress(e), callers.networks())
 	switch {
 	case err != nil:
 		err = fmt.Errorf("%w, a client certificate, or an address in --envoy-callers", err)
@@ -83,7 +105,7 @@ func (g *Gate) AdmitEnvoy(callers *EnvoyCallers, e identity.Evidence) (identity.
 
 // TrustsEnvoy reports whether AdmitEnvoy would succeed. It logs and counts nothing.
 func (g *Gate) TrustsEnvoy(callers *EnvoyCallers, e identity.Evidence) bool {
-	client, err := g.quiet.AdmitFrom(e, callers.networks())
+	client, err := g.quiet.AdmitFrom(withoutOwnAddress(e), callers.networks())
 	return err == nil && client.Trusted
 }
 

@@ -79,7 +79,7 @@ func (g *Gate) RefusedGateway(gateway netip.Addr, limits []string, err error) {
 
 // RefusedEnvoy records the error of AdmitEnvoy.
 func (g *Gate) RefusedEnvoy(callers *EnvoyCallers, e identity.Evidence, err error) {
-	client, tokenErr := g.quiet.AdmitFrom(e, callers.networks())
+	client, tokenErr := g.quiet.AdmitFrom(withoutOwnAddress(e), callers.networks())
 	reason := reasonFor(e, client, tokenErr)
 	if reason == checkup.Untrusted || reason == checkup.NoToken {
 		reason = checkup.UntrustedEnvoy
