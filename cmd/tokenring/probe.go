@@ -2,12 +2,14 @@ package main
 
 import (
 	"cmp"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
 	"net/http"
 	"net/url"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -80,6 +82,9 @@ func (f *probeFlags) config(site string, hasMax bool) (c probe.Config, err error
 		return c, fmt.Errorf("--max-requests above %d needs --exhaust", probe.FewRequests)
 	case !f.exhaust:
 		c.MaxRequests = min(f.maxRequests, probe.FewRequests)
+	}
+	if c.RootCAs, err = siteCAs(); err != nil {
+		return c, err
 	}
 	c.URL, err = parseSite(site)
 	if err != nil {
@@ -164,4 +169,17 @@ func showProbe(c *cobra.Command, format string, r probe.Report) error {
 		return err
 	}
 	return &exitError{code: verdict.code}
+}
+
+// siteCAs returns the system's CAs with those in SSL_CERT_FILE, which Go itself ignores on macOS. Without the variable it returns nil.
+func siteCAs() (*x509.CertPool, error) {
+	path := os.Getenv("SSL_CERT_FILE")
+	if path == "" {
+		return nil, nil
+	}
+	pool, err := x509.SystemCertPool()
+	if pem, unread := os.ReadFile(path); err == nil && unread == nil { // as on Linux, a stale variable only adds nothing
+		pool.AppendCertsFromPEM(pem)
+	}
+	return pool, err
 }

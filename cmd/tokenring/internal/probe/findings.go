@@ -101,7 +101,7 @@ var (
 		"The request is refused before its check. Mend the URL, the method (-X), the body (-d) or the credentials (-H).",
 		"The application is down, or the site fails closed. Read its log, and run tokenring doctor.",
 	}}
-	noHeaders = &kind{"no_headers", Unknown, "No allowed request got rate limit headers: the site is not limited, or hides them. " +
+	noHeaders = &kind{"no_headers", Unknown, "No allowed request got rate limit headers: the site is not limited, or hides them, as Traefik always does. " +
 		"To tell which, use --exhaust, with --max-requests well above the limit.", noLimit}
 	degraded = &kind{"degraded", Unknown, "%d of %d requests were not decided by the owner of their key.", slices.Concat([]string{
 		"A node was slow for a moment. Run the probe again.", oneServer,

@@ -12,6 +12,8 @@ package probe
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"math/rand/v2"
 	"net/http"
 	"net/url"
@@ -39,11 +41,12 @@ const (
 type Config struct {
 	URL         *url.URL
 	Method      string
-	Header      http.Header // sent with every request
-	Body        string      // sent as a form, unless Header has a Content-Type
-	Forge       http.Header // headers to forge, instead of X-Plan and X-Tier with guessed plan names
-	Exhaust     bool        // continue until a request is denied
-	MaxRequests int         // the maximum for the whole probe
+	Header      http.Header    // sent with every request
+	Body        string         // sent as a form, unless Header has a Content-Type
+	Forge       http.Header    // headers to forge, instead of X-Plan and X-Tier with guessed plan names
+	Exhaust     bool           // continue until a request is denied
+	MaxRequests int            // the maximum for the whole probe
+	RootCAs     *x509.CertPool // nil for those of the system
 
 	// Tests replace the network and the order of requests.
 	transport http.RoundTripper
@@ -68,7 +71,7 @@ func Run(ctx context.Context, c Config) Report {
 	defer cancel()
 	if c.transport == nil {
 		// Without keep-alive, requests spread over all servers behind a TCP load balancer, and net/http never retries one.
-		c.transport = &http.Transport{DisableKeepAlives: true, MaxResponseHeaderBytes: 256 << 10}
+		c.transport = &http.Transport{DisableKeepAlives: true, MaxResponseHeaderBytes: 256 << 10, TLSClientConfig: &tls.Config{RootCAs: c.RootCAs}}
 	}
 	if c.shuffle == nil {
 		c.shuffle = rand.Shuffle
