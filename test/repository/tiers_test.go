@@ -11,7 +11,7 @@ import (
 
 // make compiles a tier by its build tag, and selects it by file names. If the two disagree, a test may never run.
 func TestFileNamesMatchTiers(t *testing.T) {
-	tags := map[string]string{"long": "_long_|_upgrade_|^upgrade/", "chaos": "_chaos_", "speed": "_speed_"}
+	tags := map[string]string{"long": "_long_|_upgrade_|^upgrade/", "chaos": "_chaos_", "speed": "_speed_", "current": "_current_"}
 	matches := func(pattern, text string) bool { return regexp.MustCompile(pattern).MatchString(text) }
 	tree := os.DirFS("..")
 	err := fs.WalkDir(tree, ".", func(name string, _ fs.DirEntry, err error) error {

@@ -63,7 +63,7 @@ type panel struct {
 	ID                       int
 	Type, Title, Description string
 	FieldConfig              struct{ Defaults struct{ Unit string } }
-	Targets                  []struct{ Expr, LegendFormat string }
+	Targets                  []struct{ Expr, LegendFormat, Interval string }
 }
 
 type dashboard struct {

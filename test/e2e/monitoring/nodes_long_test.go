@@ -4,6 +4,7 @@ package monitoring
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/base64"
 	"fmt"
@@ -98,7 +99,7 @@ func TestMonitoringNodes(t *testing.T) {
 	testneed.Program(t, "promtool")
 	testneed.Program(t, "prometheus")
 	targets := startNodes(t)
-	p := startPrometheus(t, targets)
+	p := startPrometheus(t, targets, time.Second)
 	t.Run("promtool", func(t *testing.T) { checkMetrics(t, targets) })
 	t.Run("alerts", func(t *testing.T) {
 		for _, r := range rules(t) {
@@ -157,7 +158,7 @@ var (
 func (p *prometheus) checkDashboard(t *testing.T) {
 	d := readDashboard(t)
 	// These nodes are not in Kubernetes, so Grafana finds no namespace and leaves that variable empty.
-	fill := strings.NewReplacer("$job", p.job, "$namespace", "", "$instance", ".*", "$__rate_interval", "1m")
+	fill := strings.NewReplacer("$job", p.job, "$namespace", "", "$instance", ".*")
 	check := func(of, expr string, labels ...string) {
 		samples := p.await(expr)
 		if samples == nil {
@@ -181,7 +182,15 @@ func (p *prometheus) checkDashboard(t *testing.T) {
 	}
 	for _, panel := range d.Panels {
 		for _, target := range panel.Targets {
-			expr := fill.Replace(target.Expr)
+			// Grafana's window is at least four times the query's minimum step, or else the 15 s that it assumes for scrapes.
+			step, err := time.ParseDuration(cmp.Or(target.Interval, "15s"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			expr := strings.ReplaceAll(fill.Replace(target.Expr), "$__rate_interval", fmt.Sprint(4*step))
+			if strings.Contains(target.Expr, "$__rate_interval") && 4*step < 2*time.Minute {
+				t.Errorf("%s can be empty if Prometheus scrapes once a minute: %s", panel.Title, expr)
+			}
 			p.checkSelectors(t, panel.Title, expr)
 			var labels []string
 			for _, l := range legendLabels.FindAllStringSubmatch(target.LegendFormat, -1) {

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/testneed"
@@ -31,7 +32,7 @@ type prometheus struct {
 var example = regexp.MustCompile("(?s)```yaml\n(rule_files: .*?job_name: (\\S+).*?targets: )\\[.*?\\]\n```")
 
 // startPrometheus starts it with these addresses as targets.
-func startPrometheus(t *testing.T, targets []string) *prometheus {
+func startPrometheus(t *testing.T, targets []string, interval time.Duration) *prometheus {
 	t.Helper()
 	testneed.Program(t, "prometheus")
 	block := example.FindStringSubmatch(read(t, "README.md"))
@@ -41,8 +42,8 @@ func startPrometheus(t *testing.T, targets []string) *prometheus {
 	dir := t.TempDir()
 	for name, text := range map[string]string{
 		"alerts.yaml": read(t, "alerts.yaml"),
-		"prometheus.yml": fmt.Sprintf("global: {scrape_interval: 1s, evaluation_interval: 1s}\n%s[%s]\n",
-			block[1], strings.Join(targets, ", ")),
+		"prometheus.yml": fmt.Sprintf("global: {evaluation_interval: 1s}\n%s[%s]\n",
+			strings.Replace(block[1], "scrape_interval: 15s", fmt.Sprint("scrape_interval: ", interval), 1), strings.Join(targets, ", ")),
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
