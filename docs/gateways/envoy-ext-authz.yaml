@@ -1,4 +1,5 @@
 # A site behind Envoy 1.33 or later, limited by a named limit. The nodes have the DNS name tokenring, and Envoy in --trusted-proxies.
+# That name must list every node: with the Helm chart, use tokenring-nodes.
 # Behind other proxies, set xff_num_trusted_hops to their number.
 static_resources:
   listeners:
@@ -10,6 +11,7 @@ static_resources:
           "@type": type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
           stat_prefix: site
           use_remote_address: true
+          upgrade_configs: [{upgrade_type: websocket}]
           route_config:
             virtual_hosts:
             - name: site
@@ -22,7 +24,8 @@ static_resources:
               #    envoy.filters.http.ext_authz.tokenring: {"@type": type.googleapis.com/envoy.config.route.v3.FilterConfig, disabled: true}
               - {match: {prefix: /}, route: {cluster: application}}
           http_filters:
-          # Add this filter after your own. Its name differs from that of a sign-on, so that a route can skip only one of them.
+          # Add this filter after your own, so that a CORS filter answers preflights uncounted.
+          # Its name differs from that of a sign-on, so that a route can skip only one of them.
           - name: envoy.filters.http.ext_authz.tokenring
             typed_config:
               "@type": type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz

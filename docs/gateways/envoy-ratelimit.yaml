@@ -1,4 +1,5 @@
 # A site behind Envoy 1.33 or later, limited by the rules in --envoy-config. The nodes have the DNS name tokenring.
+# That name must list every node: with the Helm chart, use tokenring-nodes.
 # Behind other proxies, set xff_num_trusted_hops to their number.
 static_resources:
   listeners:
@@ -10,6 +11,7 @@ static_resources:
           "@type": type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
           stat_prefix: site
           use_remote_address: true
+          upgrade_configs: [{upgrade_type: websocket}]
           route_config:
             internal_only_headers: [x-user]     # removed from clients' requests; an earlier filter, such as jwt_authn, sets it
             virtual_hosts:
@@ -26,13 +28,14 @@ static_resources:
               - actions: [{masked_remote_address: {v6_prefix_mask_len: 64}}]      # also limits requests without x-user
               - actions: [{request_headers: {header_name: x-user, descriptor_key: user}}]
           http_filters:
-          # Add this filter after your own.
+          # Add this filter after your own, so that a CORS filter answers preflights uncounted.
           - name: envoy.filters.http.ratelimit
             typed_config:
               "@type": type.googleapis.com/envoy.extensions.filters.http.ratelimit.v3.RateLimit
               domain: shop
               timeout: 0.25s     # 20 ms by default
               enable_x_ratelimit_headers: DRAFT_VERSION_03
+              enable_retry_after_header: true     # delete this line for an Envoy before 1.40
               rate_limit_service: {transport_api_version: V3, grpc_service: {envoy_grpc: {cluster_name: tokenring}}}
           - name: envoy.filters.http.router
             typed_config: {"@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router}
@@ -59,6 +62,7 @@ static_resources:
         "@type": type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
         explicit_http_config:
           http2_protocol_options:
+            max_concurrent_streams: 100     # as nodes allow; they would refuse the rest of a burst on a new connection
             # Closes connections to a host that hangs. Nodes refuse pings that are less than 5 s apart.
             connection_keepalive: {interval: 10s, timeout: 2s}
     load_assignment:

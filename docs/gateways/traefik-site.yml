@@ -1,9 +1,5 @@
-# A site behind Traefik 3.6 or later, rate limited by Tokenring. Clients get the rate limit headers
+# A site behind Traefik 3.7 or later, rate limited by Tokenring. Clients get the rate limit headers
 # only on a 429: for allowed requests, Traefik can pass them to the application but not to the client.
-#
-# The nodes' --trusted-proxies must list 127.0.0.1 beside Traefik's own address, as in
-# --trusted-proxies 10.0.0.5,127.0.0.1
-# The internal router appends it to X-Forwarded-For, so all clients would share one bucket otherwise.
 http:
   routers:
     site:
@@ -37,6 +33,7 @@ http:
     limited:
       forwardAuth:
         address: http://127.0.0.1:8079/v1/authorize/default # the limit name
+        maxResponseBodySize: 65536
         preserveRequestMethod: true # for the router "preflight"
         # The entry point has removed the X-Forwarded-* headers of all but its trustedIPs: see traefik.yml.
         trustForwardHeader: true

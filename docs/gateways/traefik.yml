@@ -1,10 +1,6 @@
-# A site behind Traefik, rate limited by Tokenring. Run it in the directory that contains docs/,
+# A site behind Traefik 3.7 or later, rate limited by Tokenring. Run it in the directory that contains docs/,
 # or set the filename below to an absolute path:
 # traefik --configFile=docs/gateways/traefik.yml
-#
-# The nodes' --trusted-proxies must list 127.0.0.1 beside Traefik's own address, as in
-# --trusted-proxies 10.0.0.5,127.0.0.1
-# The internal router appends it to X-Forwarded-For, so all clients would share one bucket otherwise.
 entryPoints:
   site:
     address: :8000
@@ -17,6 +13,7 @@ entryPoints:
     address: 127.0.0.1:8079
     forwardedHeaders:
       trustedIPs: [127.0.0.1] # Traefik itself, which forwards the client's address
+      notAppendXForwardedFor: true # or the nodes would take 127.0.0.1 for the client
 ping:
   manualRouting: true
 providers:

@@ -42,6 +42,8 @@ type server struct {
 	behind map[string]string
 	// own is what two of them cannot share, and what makes one for each.
 	own map[string]func(t *testing.T, dir string) string
+	// before and after, if set, edit a file before and after the changes, for a program that spells addresses in its own way.
+	before, after func(string) string
 }
 
 var servers = []server{
@@ -110,6 +112,7 @@ type gateway struct {
 	addr string
 	app  *recorder
 	pid  int
+	dir  string // has its files and its log
 }
 
 // start starts the server before an application of its own. The nodes are HTTP addresses, in
@@ -120,6 +123,7 @@ func (s server) start(t *testing.T, nodes []string, changes ...map[string]string
 	s.need(t)
 	g := &gateway{addr: harness.FreeAddr(t), app: startRecorder(t)}
 	dir := readableDir(t)
+	g.dir = dir
 	_, port, _ := net.SplitHostPort(g.addr)
 	changes = append(changes, map[string]string{
 		s.listen: fmt.Sprintf(s.local, port), "127.0.0.1:3000": g.app.addr,
@@ -174,8 +178,12 @@ func (s server) configure(t *testing.T, dir string, changes []map[string]string)
 		if err != nil {
 			t.Fatal(err)
 		}
-		all.Write(text)
-		writeFile(t, dir, filepath.Base(name), strings.NewReplacer(pairs...).Replace(string(text)))
+		before, after := strings.Clone, strings.Clone
+		if s.before != nil {
+			before, after = s.before, s.after
+		}
+		all.WriteString(before(string(text)))
+		writeFile(t, dir, filepath.Base(name), after(strings.NewReplacer(pairs...).Replace(before(string(text)))))
 	}
 	for pair := range slices.Chunk(pairs, 2) {
 		if !strings.Contains(all.String(), pair[0]) {

@@ -136,7 +136,7 @@ func TestClientsCannotChooseTheirPlan(t *testing.T) {
 	t.Run("ingress-nginx", func(t *testing.T) { wantNoChoice(t, startIngress(t, "gateways.md", node.HTTP), "GET /") })
 }
 
-// No test runs Traefik or Envoy. Both forward only the headers that their examples list.
+// CI runs neither Traefik nor Envoy. Both forward only the headers that their examples list.
 func TestAllowListsOfTraefikAndEnvoy(t *testing.T) {
 	var traefik struct {
 		HTTP struct {

@@ -315,7 +315,7 @@ func aimedAt(t *testing.T, commands, addr string) string {
 	return origin.ReplaceAllString(commands, "http://"+addr)
 }
 
-// Each block that begins with a probe has to succeed with every gateway. These also stand in for Envoy and Traefik.
+// Each block that begins with a probe has to succeed with every gateway.
 func TestProbesOfTheManual(t *testing.T) {
 	term := newTerminal(t, "limits: [{name: default, rate: 1/h, burst: 10}]")
 	var sites []*gateway

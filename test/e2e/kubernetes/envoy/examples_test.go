@@ -1,4 +1,4 @@
-// Package envoy checks the configurations for Envoy in docs/gateways, without running Envoy. It is in this module
+// Package envoy checks the configurations for Envoy in docs/gateways, for CI, which has no Envoy. It is in this module
 // because Envoy's configuration types need modules that the main one does without.
 package envoy
 
@@ -14,8 +14,9 @@ import (
 	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
-	_ "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/router/v3" // the examples name its type
-	httpv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/upstreams/http/v3"
+	_ "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/ext_authz/v3" // the examples name these types
+	_ "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/router/v3"
+	_ "github.com/envoyproxy/go-control-plane/envoy/extensions/upstreams/http/v3"
 	"go.yaml.in/yaml/v3"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
@@ -24,13 +25,15 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/descriptorpb"
 
+	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/repo"
 )
+
+func TestMain(m *testing.M) { harness.Main(m) }
 
 // The files in docs/gateways.
 const (
 	rateLimitExample = "envoy-ratelimit.yaml"
-	rulesExample     = "envoy-rules.yaml"
 	extAuthzExample  = "envoy-ext-authz.yaml"
 )
 
@@ -116,21 +119,6 @@ func (e example) cluster(name string) *clusterv3.Cluster {
 		}
 	}
 	return nil
-}
-
-// needCluster fails the test unless a cluster leads to this port of the nodes, with HTTP/2 or without it.
-func (e example) needCluster(t *testing.T, name string, port uint32, http2 bool) {
-	t.Helper()
-	c, options := e.cluster(name), &httpv3.HttpProtocolOptions{}
-	if packed := c.GetTypedExtensionProtocolOptions()[string(proto.MessageName(options))]; packed != nil {
-		if err := packed.UnmarshalTo(options); err != nil {
-			t.Fatal(err)
-		}
-	}
-	to := c.GetLoadAssignment().GetEndpoints()[0].GetLbEndpoints()[0].GetEndpoint().GetAddress().GetSocketAddress()
-	if has := options.GetExplicitHttpConfig().GetHttp2ProtocolOptions() != nil; to.GetPortValue() != port || has != http2 {
-		t.Fatalf("the cluster %s has port %d and HTTP/2 %t, want %d and %t", name, to.GetPortValue(), has, port, http2)
-	}
 }
 
 // partOf returns the first message of a type in an example.
