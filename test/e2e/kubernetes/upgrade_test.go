@@ -28,7 +28,10 @@ func TestUpgradeOfChart(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		all, err := os.ReadFile(filepath.Join(dir, "../../../test/kubernetes/testdata/all.yaml"))
+		all, err := os.ReadFile(filepath.Join(dir, "../../../test/e2e/kubernetes/testdata/all.yaml"))
+		if os.IsNotExist(err) { // up to v0.5.0
+			all, err = os.ReadFile(filepath.Join(dir, "../../../test/kubernetes/testdata/all.yaml"))
+		}
 		if err != nil {
 			t.Fatal(err)
 		}
