@@ -13,11 +13,12 @@ go build -o "$bin/compare" .
 # With the dependencies of its own release: it does not start with the newer OpenTelemetry of this module.
 gubernator=github.com/gubernator-io/gubernator/v2
 GOBIN=$bin go install "$gubernator/cmd/gubernator@$(go list -m -f '{{.Version}}' $gubernator)"
-# F20, F22 and F23 compare with the reference server of Envoy's rate limit service. Its first build takes minutes.
-if [[ "$*" != *-only* || "$*" == *F2[023]* ]]; then
+# F20, F22, F23 and F29 compare with the reference server of Envoy's rate limit service. Its first build takes minutes.
+if [[ "$*" != *-only* || "$*" == *F2[0239]* ]]; then
 	go build -o "$bin/ratelimit" github.com/envoyproxy/ratelimit/src/service_cmd
 fi
 cd "$top"
+if [[ "$*" != *-only* || "$*" == *F29* ]]; then PATH=$(test/scripts/programs.sh gateways):$PATH; fi
 flags=$(docs/deploy/flags.sh)
 go build $flags -o "$bin/tokenring" ./cmd/tokenring
 
