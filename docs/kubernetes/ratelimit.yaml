@@ -25,7 +25,7 @@ spec:
   - {name: http, port: 8080, targetPort: http}
   - {name: grpc, port: 8081, targetPort: grpc, appProtocol: grpc}
 ---
-# The headless Service for peer discovery.
+# The headless Service for peer discovery. It must not select the pods of envoyproxy/ratelimit, or the first new pod waits for them.
 apiVersion: v1
 kind: Service
 metadata:
@@ -34,7 +34,7 @@ metadata:
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: {app: ratelimit}
+  selector: {tokenring: ratelimit}
   ports:
   - {name: gossip, port: 7946, targetPort: gossip}
   - {name: peer, port: 7947, targetPort: peer}
@@ -56,7 +56,7 @@ spec:
     matchLabels: {app: ratelimit}
   template:
     metadata:
-      labels: {app: ratelimit}
+      labels: {app: ratelimit, tokenring: ratelimit}
     spec:
       terminationGracePeriodSeconds: 30
       automountServiceAccountToken: false

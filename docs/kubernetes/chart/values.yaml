@@ -25,7 +25,7 @@ fullnameOverride: ""
 # Labels for all objects and pods. Selectors do not use them.
 commonLabels: {}
 
-# Number of nodes. Three tolerate the loss of any one.
+# Number of nodes. Three tolerate the loss of any one. Set it to null if an autoscaler or kubectl scale chooses the number.
 replicas: 3
 
 # A pod that reaches fewer pods than this, itself included, stops deciding, and failure policies apply. With

@@ -49,6 +49,9 @@ var elsewhere = map[string]string{
 	"$ tokenring gaps":      "TestGapIsClosed",
 	"tokenring probe":       "TestProbesOfTheManual TestGuideProbesARoute TestGuideInGo",
 	"helm install":          "TestInstallCommand",
+	"helm upgrade":          "TestGuide",
+	"kubectl delete":        "TestGuide",
+	"kubectl apply":         "TestMigration",
 	examplePage:             "TestMakeExample",
 
 	`export TOKENRING_CA="$PWD/callers/`: "TestProductionClients",

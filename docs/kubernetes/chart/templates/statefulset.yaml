@@ -4,6 +4,8 @@
 {{- if hasKey .Values.podSpec "volumes" }}{{ fail "podSpec cannot have volumes, which the chart sets itself: use extraVolumes" }}{{ end }}
 {{- include "tokenring.refuse"
   (list "podSpec" .Values.podSpec "containers" "terminationGracePeriodSeconds") -}}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "tokenring.name" .) -}}
+{{- if $running }}{{ include "tokenring.checkUpgrade" (list . $running) }}{{ end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -11,7 +13,11 @@ metadata:
   {{- include "tokenring.metadata" (list .) | nindent 2 }}
 spec:
   serviceName: {{ include "tokenring.name" . }}-nodes
-  replicas: {{ .Values.replicas }}
+  {{- /* Without the value, the count of an autoscaler or of kubectl scale stays. Omitting a field that Helm has set would reset it to 1. */}}
+  {{- $replicas := ternary (dig "spec" "replicas" nil $running) .Values.replicas (kindIs "invalid" .Values.replicas) }}
+  {{- if not (kindIs "invalid" $replicas) }}
+  replicas: {{ int $replicas }}
+  {{- end }}
   # After a full cluster restart, each pod waits for the previous members, so they must start in parallel.
   podManagementPolicy: Parallel
   # A margin for a new pod to replicate its buckets. Older Kubernetes versions ignore it, and the handover does not need it.
