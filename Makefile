@@ -11,7 +11,7 @@ export GOFLAGS
 
 # Tiers of system tests are build tags. The flag replaces that of GOFLAGS, so it repeats the product's tags.
 LONG = $(filter -tags=%,$(BUILD_FLAGS)),long
-ALL_TIERS = $(LONG),chaos,speed
+ALL_TIERS = $(LONG),chaos,speed,current
 
 # The system tests, which start real processes, are below test/.
 UNIT = $(shell go list ./... | grep -vE '/test(/|$$)')
@@ -130,10 +130,16 @@ test-simulation-race:
 	SEED=1001 go run ./test/internal/race $(TEST_JSON) -count=1 -timeout 2h -run 'Once|Broken' ./test/simulation -args -seeds $(RACE_SEEDS)
 
 .PHONY: test-current
-test-current: test-binary ## Tests the gateways, the clients and the example with Debian's newest versions, which it keeps in ~/.cache/tokenring; needs root
+test-current: test-proxies ## Tests Envoy and Traefik, and the other gateways and the clients with Debian's newest versions; needs root
 	@test/scripts/current.sh install
 	@go mod download
 	@test/scripts/current.sh run env $(SIDE_BY_SIDE) $(LONG) -files '/(gateways/|clients/|manual/example)' $(ARGS) ./test/e2e/gateways ./test/e2e/clients ./test/e2e/manual
+
+.PHONY: test-proxies
+test-proxies: test-binary reference-server
+	@test/scripts/deps.sh
+	@gateways=$$(test/scripts/programs.sh gateways) && PATH="$$gateways:$$PATH" CI=true \
+		$(SIDE_BY_SIDE) $(LONG),current -files _current_ $(ARGS) ./test/e2e/gateways ./test/e2e/monitoring
 
 UPGRADE_FILES = /upgrade/|_upgrade_
 NAME_TESTS = -run '^TestReleased(Program|Settings|Protocols|HTTP)$$' ./test/e2e/cluster ./test/support/released ./cmd/tokenring/...
@@ -202,6 +208,18 @@ scale: ## Simulates a cluster of 500 nodes: four minutes of CPU time, 3 GB
 kubernetes: ## Checks the Helm chart, the manifests and the Envoy examples, without a cluster: two minutes
 	@test/scripts/deps.sh
 	cd test/e2e/kubernetes && MANIFEST=$(MANIFEST) GOTOOLCHAIN=auto go test -count=1 ./...
+
+# The cluster has no network, so everything is built before it starts.
+.PHONY: test-kubernetes
+test-kubernetes: test-downloads reference-server ## Runs the chart and the migration from envoyproxy/ratelimit in a real Kubernetes: twelve minutes; needs root
+	@test/scripts/deps.sh kubernetes
+	@go test -c $(LONG),current -o bin/test/kubelet.test ./test/e2e/kubelet
+	@gateways=$$(test/scripts/programs.sh gateways) && cd test/e2e/kubelet && PATH="$$gateways:$$PATH" CI=true TEST_BINARY='$(TEST_BINARY)' \
+		./cluster.sh ../../../bin/test/kubelet.test -test.v -test.timeout 30m -test.parallel 3 $(ARGS)
+
+.PHONY: reference-server
+reference-server:
+	@GOTOOLCHAIN=auto go -C test/compare build -o ../../bin/test/ratelimit github.com/envoyproxy/ratelimit/src/service_cmd
 
 # In a module of its own, since the library that drives the browser is large.
 .PHONY: page

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the programs that the tests need beside Go, with the system's package manager. For each program
 # that cannot be installed it names the tests that are skipped. With CI=true this script fails instead. With
-# the argument "model", "page", "example" or "lint-scripts" it only installs the programs that this target of make needs, with
+# the argument "model", "page", "kubernetes", "example" or "lint-scripts" it only installs the programs that this target of make needs, with
 # "wheel" those that build the Python package, and with "clients" Debian's Redis clients and web frameworks.
 set -euo pipefail
 
@@ -65,6 +65,12 @@ example)
 	command -v apt-get >/dev/null || command -v dnf >/dev/null || exit 1 # Homebrew has no such libraries
 	needs='/usr/share/doc/python3-flask python3-flask python3-flask - the example
 	       /usr/share/doc/python3-h11   python3-h11   python3-h11   - the example'
+	;;
+kubernetes)
+	needs='ip           iproute2     - - the network of the cluster
+	       iptables     iptables     - - Services
+	       openssl      openssl      - - the keys of the cluster
+	       redis-server redis-server - - the migration from envoyproxy/ratelimit'
 	;;
 page)
 	needs='chromium chromium chromium chromium the page of the admin port
