@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
@@ -97,8 +98,8 @@ const storedPrefix = "kkkkkkkk"
 
 // storedState is what a release has reported, and must have stored.
 type storedState struct {
-	used map[string]int64      // of the limit api
-	gaps []admin.UsageInterval // of the limit edited
+	used map[string]int64 // of the limit api
+	loss loss
 }
 
 func storeState(t *testing.T, c *harness.Cluster) (s storedState) {
@@ -110,40 +111,57 @@ func storeState(t *testing.T, c *harness.Cluster) (s storedState) {
 	n.Operate("PUT", "/v1/keys/api/ban?key=203.0.113.0/24", "")
 	n.Operate("PUT", "/v1/keys/api/grant?key=granted", `{"amount":5}`)
 	s.used["granted"] = fixture.MustCheck(t, n, harness.Check{Limit: "api", Key: "granted"}, 12).Used
-	s.gaps = causeGap(t, n)
+	s.loss = causeGap(t, n)
 	s.verify(t, n)
 	return s
 }
 
-// causeGap discards usage of the limit edited by a shorter period, and returns the gaps of its report.
-func causeGap(t *testing.T, n *harness.Node) []admin.UsageInterval {
+// A loss is usage of the limit edited that was discarded.
+type loss struct {
+	at   time.Time             // in whole seconds, as reports have it
+	gaps []admin.UsageInterval // as the release has reported them
+}
+
+// verify expects the same gaps. From v0.6.0 on, each node dates the end of an edit, so a gap's end may move, but must cover the loss.
+func (l loss) verify(t *testing.T, n *harness.Node) {
+	t.Helper()
+	gaps := fixture.ExportUsage(t, n, "edited").Gaps
+	for _, gap := range l.gaps {
+		isSame := func(g admin.UsageInterval) bool {
+			if gap.ID == "" { // v0.4.0 has no ids
+				g.ID = ""
+			}
+			if g.To != nil && gap.To != nil && !g.To.Before(l.at) {
+				g.To = gap.To
+			}
+			return reflect.DeepEqual(g, gap)
+		}
+		if !slices.ContainsFunc(gaps, isSame) {
+			t.Errorf("%s reports the gaps %+v, without %+v for a loss at %v", n.ID, gaps, gap, l.at)
+		}
+	}
+}
+
+// causeGap discards usage of the limit edited by a shorter period.
+func causeGap(t *testing.T, n *harness.Node) loss {
 	t.Helper()
 	fixture.MustCheck(t, n, harness.Check{Limit: "edited", Key: "k"}, 1)
 	n.Operate("PUT", "/v1/limits/edited", `{"quota":"10/s","keep_usage":"35d"}`)
+	at := time.Now().Truncate(time.Second)
+	fixture.MustCheck(t, n, harness.Check{Limit: "edited", Key: "k"}, 1) // from v0.6.0 on, usage is only lost to a check
 	n.Operate("PUT", "/v1/limits/edited", `{"quota":"10/876000h","keep_usage":"35d"}`)
 	page := fixture.ExportUsage(t, n, "edited")
 	if !fixture.HasInterval(page, "not_kept") {
 		t.Fatalf("the release reports the gaps %+v, expected not_kept", page.Gaps)
 	}
-	return page.Gaps
+	return loss{at, page.Gaps}
 }
 
 // verify sends only dry runs, which change no usage and record no event.
 func (s storedState) verify(t *testing.T, n *harness.Node) {
 	t.Helper()
 	fixture.ExpectUsage(t, fixture.ExportUsage(t, n, "api"), s.used)
-	gaps := fixture.ExportUsage(t, n, "edited").Gaps
-	for _, gap := range s.gaps {
-		isSame := func(g admin.UsageInterval) bool {
-			if gap.ID == "" { // v0.4.0 has no ids
-				g.ID = ""
-			}
-			return reflect.DeepEqual(g, gap)
-		}
-		if !slices.ContainsFunc(gaps, isSame) {
-			t.Errorf("%s reports the gaps %+v, without %+v", n.ID, gaps, gap)
-		}
-	}
+	s.loss.verify(t, n)
 	for key, banned := range map[string]bool{"banned": true, "203.0.113.7": true, "203.0.114.7": false} {
 		a := fixture.MustCheck(t, n, harness.Check{Limit: "api", Key: key, DryRun: true}, 1)
 		if a.Degraded || a.Banned != banned || a.Allowed == banned {

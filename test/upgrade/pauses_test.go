@@ -4,15 +4,12 @@ package upgrade
 
 import (
 	"fmt"
-	"reflect"
-	"slices"
 	"testing"
 	"time"
 
 	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/released"
-	"github.com/tokenring/tokenring/transport/admin"
 )
 
 // firstWithPauses is the first release that stores pauses, colocated buckets, accepted gaps and its last good limits file.
@@ -56,7 +53,7 @@ type pausingCluster struct {
 	limitsPath string
 	pausedAt   time.Time // no later than the first pause
 	used       map[string]int64
-	accepted   []admin.UsageInterval
+	accepted   loss
 }
 
 func newPausingCluster(t *testing.T) *pausingCluster {
@@ -76,14 +73,15 @@ func (c *pausingCluster) store(t *testing.T) {
 		fixture.MustCheck(t, n, harness.Check{Limits: all, Key: key}, c.used[key])
 		fixture.MustCheck(t, n, harness.Check{Limits: all, Key: key + "-paused", PauseMS: storedPause.Milliseconds()}, 0)
 	}
-	for _, gap := range causeGap(t, n) {
+	c.accepted = causeGap(t, n)
+	for _, gap := range c.accepted.gaps {
 		n.Command("gaps", "accept", gap.ID, "--reason", "a typo")
 	}
 	page := fixture.ExportUsage(t, n, "edited")
 	if !page.Complete || len(page.Gaps) == 0 {
 		t.Fatalf("the release reports the gaps %+v, expected accepted ones", page.Gaps)
 	}
-	c.accepted = page.Gaps
+	c.accepted.gaps = page.Gaps
 	fixture.WriteFile(t, c.limitsPath, "limits: [")
 }
 
@@ -105,12 +103,7 @@ func (c *pausingCluster) verify(t *testing.T, n *harness.Node, limits ...string)
 	if a := fixture.MustCheck(t, n, harness.Check{Limit: "beside", Key: "vip"}, 0); a.Burst != 77 {
 		t.Errorf("%s has answered %+v, expected the override of the saved limits", n.ID, a)
 	}
-	gaps := fixture.ExportUsage(t, n, "edited").Gaps
-	for _, gap := range c.accepted {
-		if !slices.ContainsFunc(gaps, func(g admin.UsageInterval) bool { return reflect.DeepEqual(g, gap) }) {
-			t.Errorf("%s reports the gaps %+v, without %+v", n.ID, gaps, gap)
-		}
-	}
+	c.accepted.verify(t, n)
 }
 
 func (c *pausingCluster) wantPaused(t *testing.T, n *harness.Node, check harness.Check) {
