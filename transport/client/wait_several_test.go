@@ -248,6 +248,7 @@ func TestLargeSleeperHoldsUpOthersBriefly(t *testing.T) {
 		defer sleeper.Wait()
 		sleeper.Go(func() { timesOf(t, c, large, large) })
 		time.Sleep(1500 * time.Millisecond)
+		synctest.Wait()
 		if checks := w.checks.Load(); checks != 2 {
 			t.Errorf("%d checks, expected none while nobody else waits", checks)
 		}
