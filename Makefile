@@ -211,7 +211,7 @@ kubernetes: ## Checks the Helm chart, the manifests and the Envoy examples, with
 
 # The cluster has no network, so everything is built before it starts.
 .PHONY: test-kubernetes
-test-kubernetes: test-downloads reference-server ## Runs the chart and the migration from envoyproxy/ratelimit in a real Kubernetes: twelve minutes; needs root
+test-kubernetes: test-downloads reference-server ## Runs the chart and the migration from envoyproxy/ratelimit in a real Kubernetes: eight minutes; needs root
 	@test/scripts/deps.sh kubernetes
 	@go test -c $(LONG),current -o bin/test/kubelet.test ./test/e2e/kubelet
 	@gateways=$$(test/scripts/programs.sh gateways) && cd test/e2e/kubelet && PATH="$$gateways:$$PATH" CI=true TEST_BINARY='$(TEST_BINARY)' \
