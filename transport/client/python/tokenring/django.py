@@ -254,6 +254,8 @@ def _is_harmless(wrapper: Callable[..., object]) -> bool:
     if _defined_in(wrapper) != "django.utils.decorators":
         return _defined_in(wrapper).startswith(("django.views.decorators.", __name__))
     applied = inspect.getclosurevars(wrapper).nonlocals  # by method_decorator or decorator_from_middleware
+    if "_pre_process_request" in applied:  # Django 5 and later keep the middleware in that helper
+        applied = inspect.getclosurevars(applied["_pre_process_request"]).nonlocals
     parts = applied.get("decorators") or [applied.get("middleware")]
     return all(getattr(part, "__module__", "").startswith(("django.", __name__)) for part in parts)
 
