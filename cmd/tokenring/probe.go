@@ -83,7 +83,8 @@ func (f *probeFlags) config(site string, hasMax bool) (c probe.Config, err error
 	case !f.exhaust:
 		c.MaxRequests = min(f.maxRequests, probe.FewRequests)
 	}
-	if c.RootCAs, err = siteCAs(); err != nil {
+	c.RootCAs, err = siteCAs()
+	if err != nil {
 		return c, err
 	}
 	c.URL, err = parseSite(site)

@@ -110,7 +110,8 @@ func (l *lab) envoy(ctx context.Context, services, keys []string) (p *process, a
 	if err := os.WriteFile(config, []byte(text), 0o644); err != nil {
 		return nil, "", err
 	}
-	if p, err = start(l.dir, name, nil, "envoy", "--disable-hot-restart", "--concurrency", "1", "--config-path", config); err != nil {
+	p, err = start(l.dir, name, nil, "envoy", "--disable-hot-restart", "--concurrency", "1", "--config-path", config)
+	if err != nil {
 		return nil, "", err
 	}
 	addr = fmt.Sprint("127.0.0.1:", port)
