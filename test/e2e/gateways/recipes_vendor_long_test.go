@@ -85,7 +85,8 @@ func TestRecipeWorkerHandlesEachResponse(t *testing.T) {
 				t.Errorf("at the daily limit, the worker printed %q", out)
 			}
 			// One Ctrl-C ends a worker that waits. With --foreground, timeout passes the signal on only once.
-			term.run(t, "tokenring limits set daily --quota 1500/day; timeout --foreground -s KILL 60 "+command+` prompts 2>log &
+			// The shell makes a background job ignore SIGINT, and a recent timeout keeps it that way, so env restores the signal.
+			term.run(t, "tokenring limits set daily --quota 1500/day; env --default-signal=INT timeout --foreground -s KILL 60 "+command+` prompts 2>log &
 				exec <log; read -r; kill -INT $!; wait $! && exit 1; test $? = 130`)
 			term.run(t, "tokenring limits set daily --quota 999/day; "+worker+" && exit 1; test $? = 1") // below the estimate
 			term.run(t, "tokenring limits rm daily; "+worker)
