@@ -45,7 +45,7 @@ func (s *Server) readAuthorization(x *exchange) (a authorization, err error) {
 	if a.MaxWaitMS == nil && query.Has(maxWaitName) && !sentByClient(x.sent, maxWaitName) {
 		// Only log an invalid value. It may still come from the client, and an error status makes some gateways fail open.
 		if err := a.readQueryWait(query.Get(maxWaitName)); err != nil {
-			s.complain("a gateway sent a max_wait_ms that is ignored, so its request did not wait", "error", err)
+			s.complaints.Warn("a gateway sent a max_wait_ms that is ignored, so its request did not wait", "error", err)
 		}
 	}
 	a.denyStatus, err = denyStatus(query.Get("deny_status"))

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/valyala/fasthttp"
 
 	"github.com/tokenring/tokenring/node"
@@ -17,12 +17,13 @@ import (
 
 // A bubble is a server, by default with a real node, on the clock of synctest. It is its own listener.
 type bubble struct {
-	t      *testing.T
-	server *Server
-	begin  time.Time
-	dialed chan net.Conn
-	closed context.Context
-	close  func()
+	t       *testing.T
+	server  *Server
+	metrics *prometheus.Registry
+	begin   time.Time
+	dialed  chan net.Conn
+	closed  context.Context
+	close   func()
 }
 
 func inBubble(t *testing.T, file string, c Config, test func(*testing.T, *bubble)) {
@@ -38,7 +39,9 @@ func inBubbleWith(t *testing.T, file string, owners node.Holders, c Config, test
 			c.Limiter, c.Identify = startNodeWith(t, file, owners), identify
 		}
 		c.Identity = identity.New(identity.Config{TrustedProxies: loopback, TrustedCallers: loopback})
-		b := &bubble{t: t, server: New(c), begin: time.Now(), dialed: make(chan net.Conn)}
+		metrics := prometheus.NewRegistry()
+		c.Metrics = metrics
+		b := &bubble{t: t, server: New(c), metrics: metrics, begin: time.Now(), dialed: make(chan net.Conn)}
 		b.closed, b.close = context.WithCancel(context.Background())
 		b.server.Start(b)
 		defer func() {
@@ -46,8 +49,8 @@ func inBubbleWith(t *testing.T, file string, owners node.Holders, c Config, test
 			cancel()
 			_ = b.server.Close(ctx)      // ctx has ended, so nothing is waited for
 			time.Sleep(10 * time.Second) // until fasthttp's worker pool notices
-			if s := b.server.sleepers; s.used != 0 || len(s.held) != 0 || b.asleep() != 0 {
-				t.Errorf("%d slots are left, held by %v", s.used, s.held)
+			if !b.server.sleepers.IsEmpty() || b.asleep() != 0 {
+				t.Errorf("slots are left, and %v requests sleep", b.asleep())
 			}
 		}()
 		test(t, b)
@@ -104,4 +107,18 @@ func (b *bubble) expect(c *client, status int, at time.Duration, headers ...stri
 	return res
 }
 
-func (b *bubble) asleep() float64 { return testutil.ToFloat64(b.server.sleepers.asleep) }
+func (b *bubble) asleep() float64 { return b.metric("tokenring_sleepers", "") }
+
+// metric returns the value of a gauge without labels, or of a counter with the given value of its label.
+func (b *bubble) metric(name, label string) float64 {
+	families, err := b.metrics.Gather()
+	for _, f := range families {
+		for _, m := range f.Metric {
+			if f.GetName() == name && (label == "" || m.Label[0].GetValue() == label) {
+				return m.GetGauge().GetValue() + m.GetCounter().GetValue()
+			}
+		}
+	}
+	b.t.Fatalf("no metric %s %s: %v", name, label, err)
+	return 0
+}

@@ -12,6 +12,7 @@ import (
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/internal/admission"
 	"github.com/tokenring/tokenring/transport/internal/handshake"
+	"github.com/tokenring/tokenring/transport/internal/headers"
 	"github.com/tokenring/tokenring/transport/internal/tracing"
 	"github.com/tokenring/tokenring/transport/request"
 )
@@ -51,19 +52,19 @@ type exchange struct {
 	wrong    []error // what is wrong with each entry of a batch; nil for the entries that are in checks
 }
 
-// A reply is the response to a request. The values of all headers are in one buffer, one after another.
+// A reply is the response to a request.
 type reply struct {
 	status    int
 	mediaType string // Content-Type of the body in out; "" means JSON
 	out       []byte
-	headers   []header
-	values    []byte
+	headers   headers.List
 }
 
-type header struct {
-	name []byte
-	end  int // where its value ends in reply.values
-}
+var (
+	headerAllow        = []byte("Allow")
+	headerAuthenticate = []byte("Www-Authenticate")
+	headerCacheControl = []byte("Cache-Control")
+)
 
 // reset makes x ready for the next request. It keeps the buffers, but none of the data that they referred to.
 func (x *exchange) reset() {
@@ -72,22 +73,12 @@ func (x *exchange) reset() {
 	clear(x.wrong)
 	*x = exchange{
 		body:    x.body[:0],
-		reply:   reply{out: x.out[:0], headers: x.headers[:0], values: x.values[:0]},
+		reply:   reply{out: x.out[:0], headers: x.headers.Emptied()},
 		fields:  fields{lastLimit: x.fields.lastLimit},
 		checks:  x.checks[:0],
 		answers: x.answers[:0],
 		wrong:   x.wrong[:0],
 	}
-}
-
-// header adds a header. Its value is what was appended to r.values since the last header.
-func (r *reply) header(name []byte) {
-	r.headers = append(r.headers, header{name, len(r.values)})
-}
-
-func (r *reply) numberHeader(name []byte, n int64) {
-	r.values = strconv.AppendInt(r.values, n, 10)
-	r.header(name)
 }
 
 func (r *reply) fail(e *request.Error) {
@@ -199,7 +190,7 @@ func (s *Server) admitAndBuildChecks(x *exchange) (identity.Client, error) {
 		x.checks, err = x.fields.AppendItemized(x.checks, client)
 	}
 	if x.fields.unnamed {
-		s.complain("a check names a limit that is empty, so the limit default was used: "+
+		s.complaints.Warn("a check names a limit that is empty, so the limit default was used: "+
 			"a variable may be unset in the caller", "peer", x.peer)
 	}
 	return client, err
@@ -215,7 +206,7 @@ func (s *Server) decide(x *exchange, client identity.Client) request.Response {
 
 // writeDecision writes the rate limit headers, the JSON body and the status of a decided check.
 func (s *Server) writeDecision(x *exchange, res *request.Response) {
-	x.limitHeaders(res, x.fields.Charge)
+	x.headers.AddLimits(res, x.fields.Charge)
 	s.addHint(x)
 	x.out = request.AppendResponse(x.out, res)
 	if x.prefers(preferDetails) {
@@ -275,8 +266,7 @@ func (s *Server) refusedBatch(x *exchange, refusal error) {
 
 // challenge adds the header that requests a token.
 func (r *reply) challenge() {
-	r.values = append(r.values, "Bearer"...)
-	r.header(headerAuthenticate)
+	r.headers.Add(headerAuthenticate, "Bearer")
 }
 
 func (s *Server) postChecks(x *exchange) error {

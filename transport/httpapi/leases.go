@@ -29,17 +29,17 @@ func (s *Server) lease(x *exchange) error {
 // callerEnds delays the response to a renewal, and reports whether the caller closes its connection meanwhile. A client that has been
 // closed while its work still runs binds its leases to its process in this way, since a signal lets it send no release.
 func (s *Server) callerEnds(x *exchange, lease string) bool {
-	slot, ok := s.sleepers.acquire(lease, "")
+	slot, ok := s.sleepers.Acquire(lease, "")
 	if !ok {
 		return false
 	}
-	defer s.sleepers.release(slot)
-	gone, stop := x.conn.watch()
+	defer s.sleepers.Release(slot)
+	gone, stop := x.conn.Watch()
 	defer stop()
 	select {
 	case <-gone:
 		return true
-	case <-s.sleepers.closing:
+	case <-s.sleepers.Closing():
 	case <-time.After(longestBinding):
 	}
 	return false

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/transport/internal/admission"
 	"github.com/tokenring/tokenring/transport/internal/nonblock"
 	"github.com/tokenring/tokenring/transport/request"
 )
@@ -41,21 +42,18 @@ func appendDetails(b []byte, res *request.Response) []byte {
 	if results == nil {
 		results = []node.Answer{*res.Answer}
 	}
-	repeatable, canPause, hold := true, false, time.Duration(0)
+	repeatable, canPause := true, false
 	for i := range results {
 		a := &results[i]
 		repeatable = repeatable && (a.Kind == node.Rate || a.Kind == node.Concurrent) && !a.HasLockout
 		canPause = canPause || a.CanPause
-		if a.Lease != "" && (hold == 0 || a.FillTime < hold) {
-			hold = a.FillTime
-		}
 	}
 	b = strconv.AppendBool(append(b[:len(b)-1], `,"repeatable":`...), repeatable) // in place of the closing brace
 	if canPause {
 		b = append(b, `,"can_pause":true`...)
 	}
 	if res.Lease != "" {
-		b = strconv.AppendInt(append(b, `,"hold_ms":`...), request.InUnits(hold, time.Millisecond), 10)
+		b = strconv.AppendInt(append(b, `,"hold_ms":`...), request.InUnits(admission.Hold(results), time.Millisecond), 10)
 	}
 	if res.Kind == node.Rate && res.FillTime > 0 {
 		b = strconv.AppendInt(append(b, `,"fill_time_ms":`...), request.InUnits(res.FillTime, time.Millisecond), 10)
@@ -92,8 +90,7 @@ func (s *Server) addHint(x *exchange) {
 		return
 	}
 	if first, _, _ := strings.Cut(*f.Key, ","); s.defined(first) {
-		x.values = append(x.values, "key-names-limit"...)
-		x.header(headerHint)
+		x.headers.Add(headerHint, "key-names-limit")
 	}
 }
 

@@ -98,8 +98,7 @@ func (s *Server) dispatch(x *exchange) error {
 		return x.route.handle(s, x)
 	}
 	allow := strings.Join(x.route.methods, ", ")
-	x.values = append(x.values, allow...)
-	x.header(headerAllow)
+	x.headers.Add(headerAllow, allow)
 	return &request.Error{Code: request.MethodNotAllowed, Message: "expected " + allow}
 }
 

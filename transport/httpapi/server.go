@@ -25,7 +25,6 @@ import (
 	"math"
 	"net"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -35,6 +34,8 @@ import (
 	"github.com/tokenring/tokenring/transport/fairqueue"
 	"github.com/tokenring/tokenring/transport/identity"
 	"github.com/tokenring/tokenring/transport/internal/admission"
+	"github.com/tokenring/tokenring/transport/internal/drain"
+	"github.com/tokenring/tokenring/transport/internal/gateway"
 	"github.com/tokenring/tokenring/transport/internal/refused"
 	"github.com/tokenring/tokenring/transport/internal/tracing"
 	"github.com/tokenring/tokenring/transport/request"
@@ -44,6 +45,9 @@ import (
 // maxHeader bounds the request line and the headers, in bytes. It leaves room for gateways, which forward the
 // headers of browsers, cookies and tokens included.
 const maxHeader = 16 << 10
+
+// DefaultMaxSleepers is the default of Config.MaxSleepers.
+const DefaultMaxSleepers = 5000
 
 // Config says how a Server is built. Zero values stand for the defaults.
 type Config struct {
@@ -121,13 +125,13 @@ type Server struct {
 	envoy    Envoy
 	refunder refunder         // may be nil
 	bodies   *fairqueue.Queue // where large bodies wait to be read
-	reserves func(limit string) bool
+	gateways gateway.Decider
 	defined  func(limit string) bool // may be nil
-	sleepers *sleepers
+	sleepers *gateway.Sleepers
 	log      *slog.Logger
 
 	tls        *tls.Config
-	complained atomic.Int64 // when complain logged last, in Unix seconds
+	complaints gateway.Complaints
 
 	http fasthttp.Server
 	// ctx is the context of all checks, since fasthttp has none that ends with a request. It ends when Close
@@ -136,7 +140,7 @@ type Server struct {
 	cancel    context.CancelFunc
 	exchanges sync.Pool
 	conns     conns
-	drain     drain
+	drain     drain.Drain
 	running   sync.WaitGroup // the goroutines that accept connections, and each open connection
 }
 
@@ -156,12 +160,15 @@ func New(c Config) *Server {
 		warning:  c.Warning,
 		envoy:    c.Envoy,
 		bodies:   fairqueue.New(fairqueue.Config{Room: largeBodies, Longest: time.Second}),
-		reserves: c.Reserves,
 		defined:  c.Defined,
-		sleepers: newSleepers(c.MaxSleepers, c.Metrics),
+		sleepers: gateway.NewSleepers(c.MaxSleepers, c.Metrics),
 		log:      c.Logger,
 		tls:      c.TLS,
 	}
+	s.complaints.Log = c.Logger
+	s.gateways = gateway.Decider{Gate: s.gate, Sleepers: s.sleepers, Reserves: c.Reserves, DidNotWait: func(reason string, about ...any) {
+		s.complaints.Warn("a gateway sent max_wait_ms, but its request did not wait"+reason, about...)
+	}}
 	s.refunder, _ = c.Limiter.(refunder)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.exchanges.New = func() any { return new(exchange) }
@@ -198,11 +205,14 @@ func (s *Server) Start(ln net.Listener) {
 	})
 }
 
+// Drain makes responses end their connections from now on, while the server keeps accepting new ones.
+func (s *Server) Drain() { s.drain.Begin() }
+
 // Close accepts no more connections, answers the open requests and closes their connections. If ctx ends
 // first, it closes all connections at once and returns an error. Requests of gateways that would sleep for
 // too long are denied. It may be called twice.
 func (s *Server) Close(ctx context.Context) error {
-	s.sleepers.close(ctx)
+	s.sleepers.Close(ctx)
 	s.conns.stop()
 	defer time.AfterFunc(sockets.SilentGrace, s.conns.dropSilent).Stop()
 	graceful := context.AfterFunc(ctx, func() {
@@ -246,7 +256,7 @@ func (s *Server) serve(ctx *fasthttp.RequestCtx) {
 		s.handle(x)
 		x.write(ctx)
 		// Close wakes delayed requests before it shuts fasthttp down, so their connections must be closed here.
-		if s.sleepers.isClosing() || s.drain.ends(ctx.ConnTime()) {
+		if s.sleepers.IsClosing() || s.drain.Ends(ctx.ConnTime()) {
 			ctx.SetConnectionClose()
 		}
 	}
@@ -304,10 +314,8 @@ func (r *reply) write(ctx *fasthttp.RequestCtx) {
 		res.Header.SetContentType(cmp.Or(r.mediaType, "application/json"))
 	}
 	res.Header.SetCanonical(headerCacheControl, []byte("no-store"))
-	start := 0
-	for _, h := range r.headers {
-		res.Header.SetCanonical(h.name, r.values[start:h.end])
-		start = h.end
+	for name, value := range r.headers.All() {
+		res.Header.SetCanonical(name, value)
 	}
 	if cap(r.out) <= maxKept {
 		res.SetBody(r.out)

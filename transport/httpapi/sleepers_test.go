@@ -10,8 +10,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus/testutil"
-
 	"github.com/tokenring/tokenring/test/support/certs"
 )
 
@@ -131,8 +129,8 @@ func TestSleepersAreBounded(t *testing.T) {
 		}
 		b.expect(send(10), 200, 0) // it has a token, and so needs no slot
 		b.expect(send(10), 429, 0, "Retry-After", "1")
-		s := b.server.sleepers
-		if share, full := testutil.ToFloat64(s.share), testutil.ToFloat64(s.full); share != 9 || full != 3 || b.asleep() != 20 {
+		const refused = "tokenring_sleepers_refused_total"
+		if share, full := b.metric(refused, "share"), b.metric(refused, "full"); share != 9 || full != 3 || b.asleep() != 20 {
 			t.Errorf("%v asleep, refused %v by share and %v when full, expected 20, 9 and 3", b.asleep(), share, full)
 		}
 		first.Close()
@@ -172,7 +170,7 @@ func TestWokenSleeperEndsItsConnection(t *testing.T) {
 		sleeper := b.send(get(target))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		b.server.sleepers.close(ctx)
+		b.server.sleepers.Close(ctx)
 		if !b.expect(sleeper, 429, 0).Close {
 			t.Error("the response lacks Connection: close")
 		}
@@ -202,7 +200,7 @@ func TestCloseWithSleepers(t *testing.T) {
 			if err := <-closed; err != nil {
 				t.Error(err)
 			}
-			if _, ok := b.server.sleepers.acquire("k", ""); ok {
+			if _, ok := b.server.sleepers.Acquire("k", ""); ok {
 				t.Error("a closed server admits a sleeper")
 			}
 		})

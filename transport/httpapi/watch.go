@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// watch closes gone when the peer disconnects, which fasthttp does not notice while a handler runs. Only a read can tell,
+// Watch closes gone when the peer disconnects, which fasthttp does not notice while a handler runs. Only a read can tell,
 // so what arrives meanwhile is kept for Read. A peer that sends more than maxKept bytes is no longer watched.
 //
 // The handler has to call stop before it returns. The time until then does not count towards the read timeout.
-func (c *conn) watch() (gone <-chan struct{}, stop func()) {
+func (c *conn) Watch() (gone <-chan struct{}, stop func()) {
 	begin := time.Now()
 	closed := make(chan struct{})
 	done := make(chan struct{})
@@ -41,7 +41,7 @@ func (c *conn) watch() (gone <-chan struct{}, stop func()) {
 	}
 }
 
-// readAhead returns bytes that watch has read.
+// readAhead returns bytes that Watch has read.
 func (c *conn) readAhead(into []byte) int {
 	n := copy(into, c.ahead)
 	c.ahead = c.ahead[n:]

@@ -122,6 +122,16 @@ func (g *Gate) lease(ctx context.Context, op bucket.Op, lease string) error {
 	return g.config.Leases.Release(ctx, lease)
 }
 
+// Hold returns the time after which the first slot of a check expires unless it is renewed, or 0 if the check has no slot.
+func Hold(answers []node.Answer) (shortest time.Duration) {
+	for i := range answers {
+		if a := &answers[i]; a.Lease != "" && (shortest == 0 || a.FillTime < shortest) {
+			shortest = a.FillTime
+		}
+	}
+	return shortest
+}
+
 // Recover is deferred by each goroutine that serves a request. A panic is logged and fails only that request: a
 // process that exits loses buckets, and the same request could end the next node. fail encodes the response.
 func (g *Gate) Recover(fail func(*request.Error)) {

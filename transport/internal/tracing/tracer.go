@@ -135,3 +135,6 @@ func (t *Tracer) Span(ctx context.Context) *Span {
 	s, _ := ctx.Value(spanKey{}).(*Span)
 	return s
 }
+
+// Detach returns a context whose checks are not recorded in the span of ctx.
+func Detach(ctx context.Context) context.Context { return context.WithValue(ctx, spanKey{}, nil) }

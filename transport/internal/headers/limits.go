@@ -1,4 +1,4 @@
-package httpapi
+package headers
 
 import (
 	"slices"
@@ -14,8 +14,6 @@ import (
 const maxInteger = 999_999_999_999_999
 
 var (
-	headerAllow        = []byte("Allow")
-	headerAuthenticate = []byte("Www-Authenticate")
 	headerLimit        = []byte("X-RateLimit-Limit")
 	headerRemaining    = []byte("X-RateLimit-Remaining")
 	headerReset        = []byte("X-RateLimit-Reset")
@@ -25,36 +23,32 @@ var (
 	headerLease        = []byte("X-RateLimit-Lease")
 	headerDegraded     = []byte("X-RateLimit-Degraded")
 	headerShadowDenied = []byte("X-RateLimit-Shadow-Denied")
-	headerCacheControl = []byte("Cache-Control")
 )
 
-// limitHeaders adds the rate limit headers, which docs/api.md explains. A charge gets no Retry-After: its tokens are taken
+// AddLimits adds the rate limit headers, which docs/api.md explains. A charge gets no Retry-After: its tokens are taken
 // even if it is denied, so a retry would count twice.
-func (r *reply) limitHeaders(res *request.Response, charged bool) {
+func (l *List) AddLimits(res *request.Response, charged bool) {
 	a := res.Answer
 	first := firstLimit(res)
 	if f := request.NewFigures(first); hasFigures(first) {
-		r.numberHeader(headerLimit, f.Burst)
-		r.numberHeader(headerRemaining, f.Remaining)
+		l.addNumber(headerLimit, f.Burst)
+		l.addNumber(headerRemaining, f.Remaining)
 		if f.ResetAfter != bucket.Never {
-			r.numberHeader(headerReset, request.InUnits(f.ResetAfter, time.Second))
+			l.addNumber(headerReset, request.InUnits(f.ResetAfter, time.Second))
 		}
 	}
-	r.listLimits(first, otherLimits(res, first))
+	l.listLimits(first, otherLimits(res, first))
 	if f := request.NewFigures(a); !a.Allowed && f.RetryAfter != bucket.Never && !charged {
-		r.numberHeader(headerRetryAfter, max(request.InUnits(f.RetryAfter, time.Second), 1))
+		l.addNumber(headerRetryAfter, max(request.InUnits(f.RetryAfter, time.Second), 1))
 	}
 	if a.Lease != "" {
-		r.values = append(r.values, a.Lease...)
-		r.header(headerLease)
+		l.Add(headerLease, a.Lease)
 	}
 	if a.Degraded {
-		r.values = append(r.values, "true"...)
-		r.header(headerDegraded)
+		l.Add(headerDegraded, "true")
 	}
 	if a.ShadowDenied {
-		r.values = append(r.values, "true"...)
-		r.header(headerShadowDenied)
+		l.Add(headerShadowDenied, "true")
 	}
 }
 
@@ -76,26 +70,26 @@ func firstLimit(res *request.Response) *node.Answer {
 
 // listLimits adds RateLimit-Policy and RateLimit. The limit that has decided comes first, since clients that expect a
 // single item read that one.
-func (r *reply) listLimits(first *node.Answer, others []*node.Answer) {
-	start := len(r.values)
+func (l *List) listLimits(first *node.Answer, others []*node.Answer) {
+	start := len(l.values)
 	if hasFigures(first) {
-		r.values = appendPolicy(r.values, first)
+		l.values = appendPolicy(l.values, first)
 	} else if len(others) == 0 {
 		return
 	}
 	for _, a := range others {
-		r.values = appendPolicy(appendSeparator(r.values, start), a)
+		l.values = appendPolicy(appendSeparator(l.values, start), a)
 	}
-	r.header(headerPolicy)
+	l.end(headerPolicy)
 
-	start = len(r.values)
+	start = len(l.values)
 	if hasFigures(first) {
-		r.values = appendRemaining(r.values, first)
+		l.values = appendRemaining(l.values, first)
 	}
 	for _, a := range others {
-		r.values = appendRemaining(appendSeparator(r.values, start), a)
+		l.values = appendRemaining(appendSeparator(l.values, start), a)
 	}
-	r.header(headerRateLimit)
+	l.end(headerRateLimit)
 }
 
 // otherLimits returns the results to list after the limit that has decided. Clients match the items of the two headers

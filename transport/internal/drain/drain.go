@@ -1,4 +1,5 @@
-package httpapi
+// Package drain moves HTTP callers off a stopping node, for the HTTP API and the proxy.
+package drain
 
 import (
 	"sync"
@@ -10,23 +11,23 @@ import (
 // fixed list of nodes reconnects to the same one, and a connection per request would exhaust its ports and waste CPU time on TLS.
 const movesPerSecond = 500
 
-// A drain decides which responses of a stopping node end their connection.
-type drain struct {
-	begun atomic.Pointer[time.Time] // nil before Drain
+// A Drain decides which responses of a stopping node end their connection.
+type Drain struct {
+	begun atomic.Pointer[time.Time] // nil before Begin
 
 	mu     sync.Mutex // guards what follows
 	second time.Time  // start of the current second
-	moved  int        // responses in that second on connections opened after Drain; the first movesPerSecond close theirs
+	moved  int        // responses in that second on connections opened after Begin; the first movesPerSecond close theirs
 }
 
-// Drain makes responses end their connections from now on, while the server keeps accepting new ones. A load balancer diverts only
+// Begin makes responses end their connections from now on, while the server keeps accepting new ones. A load balancer diverts only
 // new connections, so callers would otherwise stay until Close, which can cut off a request that is just being sent.
-func (s *Server) Drain() {
-	s.drain.begun.CompareAndSwap(nil, new(time.Now()))
+func (d *Drain) Begin() {
+	d.begun.CompareAndSwap(nil, new(time.Now()))
 }
 
-// ends reports whether a response ends the connection that was opened at the given time.
-func (d *drain) ends(opened time.Time) bool {
+// Ends reports whether a response ends the connection that was opened at the given time.
+func (d *Drain) Ends(opened time.Time) bool {
 	begun := d.begun.Load()
 	if begun == nil {
 		return false

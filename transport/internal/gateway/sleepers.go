@@ -1,7 +1,8 @@
-package httpapi
+package gateway
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -10,15 +11,12 @@ import (
 	"github.com/tokenring/tokenring/transport/internal/waitlist"
 )
 
-// DefaultMaxSleepers is the default of Config.MaxSleepers.
-const DefaultMaxSleepers = 5000
-
 // longestSleepOnClose bounds how long Close waits for delayed requests.
 const longestSleepOnClose = 3 * time.Second
 
-// sleepers bounds how many gateway requests this node delays at once until their tokens are due. Each holds a connection
+// Sleepers bounds how many requests a front end delays at once until their tokens are due. Each holds a connection
 // and two goroutines.
-type sleepers struct {
+type Sleepers struct {
 	most, mostEach int // how many requests may wait: in total, and per key or client address
 	waiting        waitlist.List
 
@@ -33,32 +31,44 @@ type sleepers struct {
 	held map[string]int // waiting requests per key or client address; entries are deleted at 0
 }
 
-// A slot is one request's permission to wait. It has the key and the client address under which the request is counted, or
+// A Slot is one request's permission to wait. It has the key and the client address under which the request is counted, or
 // "" for none.
-type slot [2]string
+type Slot [2]string
 
-func newSleepers(most int, metrics prometheus.Registerer) *sleepers {
-	refused := prometheus.NewCounterVec(prometheus.CounterOpts{
+// NewSleepers returns room for most requests. The front ends of a node share the metrics, which may be nil.
+func NewSleepers(most int, metrics prometheus.Registerer) *Sleepers {
+	refused := shared(metrics, prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "tokenring_sleepers_refused_total",
-		Help: "Requests of gateways that could not wait: --max-sleepers was reached (full), or the share of one key or address (share), " +
+		Help: "Requests of gateways and the proxy that could not wait: --max-sleepers was reached (full), or the share of one key or address (share), " +
 			"or the node was stopping (shutdown).",
-	}, []string{"reason"})
-	s := &sleepers{
+	}, []string{"reason"}))
+	return &Sleepers{
 		most: most, mostEach: max(1, most/10), closing: make(chan struct{}), held: map[string]int{},
-		asleep: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "tokenring_sleepers", Help: "Requests of gateways that this node is delaying until their tokens are due.",
-		}),
+		asleep: shared(metrics, prometheus.NewGauge(prometheus.GaugeOpts{
+			Name: "tokenring_sleepers", Help: "Requests of gateways and the proxy that this node is delaying until their tokens are due.",
+		})),
 		full: refused.WithLabelValues("full"), share: refused.WithLabelValues("share"), shutdown: refused.WithLabelValues("shutdown"),
 	}
-	if metrics != nil {
-		metrics.MustRegister(s.asleep, refused)
-	}
-	return s
 }
 
-// acquire takes a slot for a request that is about to wait, if one is free. Slots are capped per key, and also per client
+// shared registers a metric and returns it, or returns the one that another front end has registered.
+func shared[M prometheus.Collector](r prometheus.Registerer, metric M) M {
+	if r == nil {
+		return metric
+	}
+	err := r.Register(metric)
+	if taken, ok := errors.AsType[prometheus.AlreadyRegisteredError](err); ok {
+		return taken.ExistingCollector.(M)
+	}
+	if err != nil {
+		panic(err) // as MustRegister does
+	}
+	return metric
+}
+
+// Acquire takes a slot for a request that is about to wait, if one is free. Slots are capped per key, and also per client
 // address unless that is "", since a client could evade the first cap by inventing keys.
-func (s *sleepers) acquire(key, address string) (taken slot, ok bool) {
+func (s *Sleepers) Acquire(key, address string) (taken Slot, ok bool) {
 	taken[0] = key
 	if address != key {
 		taken[1] = address
@@ -66,7 +76,7 @@ func (s *sleepers) acquire(key, address string) (taken slot, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case s.isClosing():
+	case s.IsClosing():
 		s.shutdown.Inc()
 	case s.used >= s.most:
 		s.full.Inc()
@@ -76,17 +86,18 @@ func (s *sleepers) acquire(key, address string) (taken slot, ok bool) {
 		s.count(taken, 1)
 		return taken, true
 	}
-	return slot{}, false
+	return Slot{}, false
 }
 
-func (s *sleepers) release(taken slot) {
+// Release frees a slot.
+func (s *Sleepers) Release(taken Slot) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.count(taken, -1)
 }
 
 // count adds change to the total, and to the counts of the slot's key and address. The caller holds s.mu.
-func (s *sleepers) count(of slot, change int) {
+func (s *Sleepers) count(of Slot, change int) {
 	s.used += change
 	for _, holder := range of {
 		s.held[holder] += change
@@ -98,7 +109,7 @@ func (s *sleepers) count(of slot, change int) {
 
 // sleep waits until the ticket's reservation is due, marks it as used and returns true. It abandons the reservation if the
 // client disconnects (gone is closed), or if the server will close before it is due.
-func (s *sleepers) sleep(ticket *waitlist.Ticket, gone <-chan struct{}) bool {
+func (s *Sleepers) sleep(ticket *waitlist.Ticket, gone <-chan struct{}) bool {
 	s.asleep.Inc()
 	defer s.asleep.Dec()
 	for closing := s.closing; ; closing = nil {
@@ -119,26 +130,37 @@ func (s *sleepers) sleep(ticket *waitlist.Ticket, gone <-chan struct{}) bool {
 	}
 }
 
-// close admits no more sleepers, and wakes those that could not respond before ctx ends: their connections would be cut,
+// Close admits no more sleepers, and wakes those that could not respond before ctx ends: their connections would be cut,
 // and gateways would fail open. It may be called twice.
-func (s *sleepers) close(ctx context.Context) {
+func (s *Sleepers) Close(ctx context.Context) {
 	grace := longestSleepOnClose
 	if deadline, ok := ctx.Deadline(); ok {
 		grace = min(grace, time.Until(deadline)/4*3) // leaves a quarter of the time for sending the responses
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.isClosing() {
+	if !s.IsClosing() {
 		s.cutoff = time.Now().Add(grace)
 		close(s.closing)
 	}
 }
 
-func (s *sleepers) isClosing() bool {
+// Closing returns a channel that Close closes.
+func (s *Sleepers) Closing() <-chan struct{} { return s.closing }
+
+// IsClosing reports whether Close was called.
+func (s *Sleepers) IsClosing() bool {
 	select {
 	case <-s.closing:
 		return true
 	default:
 		return false
 	}
+}
+
+// IsEmpty reports whether all slots are free.
+func (s *Sleepers) IsEmpty() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.used == 0 && len(s.held) == 0
 }

@@ -1,20 +1,22 @@
-package httpapi
+package gateway
 
 import (
+	"context"
 	"fmt"
 	"time"
 
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/internal/tracing"
 	"github.com/tokenring/tokenring/transport/internal/waitlist"
 	"github.com/tokenring/tokenring/transport/request"
 )
 
-// This file delays the response to a gateway until its reservation starts. A request may also borrow an earlier start
+// This file delays a request until its reservation starts. A request may also borrow an earlier start
 // time that another request has abandoned. The key may have been paused since, through any node. So the request peeks
 // at its buckets before it uses a borrowed start time, and returns to its own if the key is paused.
 
-// A waiter is a gateway's request that waits for reserved tokens. It implements node.Standby: if a check of a single rate
+// A waiter is a request that waits for reserved tokens. It implements node.Standby: if a check of a single rate
 // limit is denied, the request can instead take over a reservation that another request has abandoned.
 type waiter struct {
 	list   *waitlist.List
@@ -78,38 +80,38 @@ func (w *waiter) takeBack() bool {
 	return ticket != nil
 }
 
-// delay waits for a reservation, and updates the verdict and the answers of x to the time of the response. A sleep that
+// delay waits for a reservation, and updates the verdict and the answers of c to the time of the response. A sleep that
 // cannot be completed becomes a denial, so that no request starts early.
-func (s *Server) delay(x *exchange, w *waiter, verdict *node.Answer) {
+func (d *Decider) delay(ctx context.Context, c *Call, w *waiter, verdict *node.Answer) {
 	begin := time.Now()
-	completed, retryAfter := s.sleepUntilStart(x, w)
+	completed, retryAfter := d.sleepUntilStart(ctx, c, w)
 	slept := time.Since(begin)
-	for i := range x.answers {
-		age(&x.answers[i], slept)
+	for i := range c.Answers {
+		age(&c.Answers[i], slept)
 	}
-	if verdict != &x.answers[0] {
+	if verdict != &c.Answers[0] {
 		age(verdict, slept)
 	}
 	if !completed {
 		verdict.Allowed = false
 		verdict.RetryAfter = max(request.MoreAfter(verdict, request.NewFigures(verdict)), retryAfter)
 	}
-	x.span.Verdict(completed, false)
+	c.Span.Verdict(completed, false)
 }
 
 // sleepUntilStart reports whether the request may start now. If not, a retry is futile before retryAfter has passed.
-func (s *Server) sleepUntilStart(x *exchange, w *waiter) (ok bool, retryAfter time.Duration) {
-	gone, stop := x.conn.watch()
+func (d *Decider) sleepUntilStart(ctx context.Context, c *Call, w *waiter) (ok bool, retryAfter time.Duration) {
+	gone, stop := c.Visitor.Watch()
 	defer stop()
 	canPause := false
-	for i := range x.answers {
-		canPause = canPause || x.answers[i].CanPause
+	for i := range c.Answers {
+		canPause = canPause || c.Answers[i].CanPause
 	}
-	for s.sleepers.sleep(w.ticket, gone) {
+	for d.Sleepers.sleep(w.ticket, gone) {
 		if !canPause || !w.hasBorrowed() {
 			return true, 0
 		}
-		pause := s.pauseLeft(x.checks)
+		pause := d.pauseLeft(ctx, c.Checks)
 		if pause == 0 {
 			return true, 0
 		}
@@ -122,7 +124,7 @@ func (s *Server) sleepUntilStart(x *exchange, w *waiter) (ok bool, retryAfter ti
 
 // pauseLeft returns for how long an enforced limit of the checks is still paused, or 0. If the node that owns the key does
 // not respond in time, a limit that allows pauses is assumed to be paused for a second.
-func (s *Server) pauseLeft(checks []node.Check) (left time.Duration) {
+func (d *Decider) pauseLeft(ctx context.Context, checks []node.Check) (left time.Duration) {
 	peeks := make([]node.Check, len(checks))
 	for i := range checks {
 		c := &checks[i]
@@ -130,7 +132,7 @@ func (s *Server) pauseLeft(checks []node.Check) (left time.Duration) {
 		peeks[i] = node.Check{Limit: c.Limit, Key: c.Key, Literal: c.Literal, Plan: c.Plan, Recall: true}
 	}
 	answers := make([]node.Answer, len(peeks))
-	s.gate.Decide(s.ctx, identity.Client{}, 0, peeks, answers)
+	d.Gate.Decide(tracing.Detach(ctx), identity.Client{}, 0, peeks, answers)
 	for i := range answers {
 		switch a := &answers[i]; {
 		case a.Shadow:
