@@ -98,10 +98,10 @@ var logFlags = []string{daemon.LogLevelName, daemon.LogFormatName}
 // clusterFlagError is flagError for the command cluster. If the flag belongs to serve, it says where to put
 // it.
 func clusterFlagError(c *cobra.Command, err error) error {
-	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok && daemon.IsSetting(unknown.GetSpecifiedName()) {
+	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok && serveFlags().Lookup(unknown.GetSpecifiedName()) != nil {
 		name := unknown.GetSpecifiedName()
 		value := " VALUE"
-		if f := serveFlags().Lookup(name); f != nil && f.NoOptDefVal != "" {
+		if serveFlags().Lookup(name).NoOptDefVal != "" {
 			value = ""
 		}
 		return fmt.Errorf("--%s is a flag of the nodes: expected it after --, as in tokenring cluster -- --%[1]s%s", name, value)

@@ -96,11 +96,12 @@ func newRoot() *cobra.Command {
 		Short:         "Tokenring is a distributed rate limiter",
 		SilenceErrors: true,
 		SilenceUsage:  true,
-		Example: `  tokenring serve
+		Example: `  tokenring proxy --to http://127.0.0.1:3000 --rate 100/m
+  tokenring serve
   tokenring cluster --nodes 3
   tokenring check user:123`,
 	}, newVersion())
-	addTask(root, "Set up and run nodes", newInit(), newServe(), newReference(), newCluster(), newValidate())
+	addTask(root, "Set up and run nodes", newInit(), newServe(), newProxy(), newReference(), newCluster(), newValidate())
 	addTask(root, "Set and test limits", newLimits(), newCheck(), newProbe(), newBench())
 	addTask(root, "Support and bill customers", newKey(), newTop(), newEvents(), newUsage(), newGaps())
 	addTask(root, "Inspect and maintain a cluster", newHealth(), newDoctor(), newMembers(), newRing(), newKeyring(), newBackup(), newRename())

@@ -42,12 +42,20 @@ Relative paths begin at the working directory. If the settings file has ~paths-r
 
 ` + generated.Head("Flag", "Default", "Description")
 	page = strings.ReplaceAll(page, "~", "`")
-	newServe().Flags().VisitAll(func(f *pflag.Flag) {
+	serve := newServe().Flags()
+	addRow := func(f *pflag.Flag) {
 		usage, value := f.Usage, "`"+f.DefValue+"`"
 		if found := usageDefault.FindStringSubmatch(usage); found != nil {
 			usage, value = strings.TrimSuffix(usage, found[0]), found[1]
 		}
 		page += generated.Row("`--"+f.Name+"`", value, sentence(usage))
+	}
+	serve.VisitAll(addRow)
+	page += "\n## Proxy\n\n[`tokenring proxy`](../proxy.md) takes all settings above, and adds or changes these:\n\n" + generated.Head("Flag", "Default", "Description")
+	newProxy().Flags().VisitAll(func(f *pflag.Flag) {
+		if other := serve.Lookup(f.Name); other == nil || other.DefValue != f.DefValue {
+			addRow(f)
+		}
 	})
 	generated.Keep(t, "../../docs/reference/settings.md", page+generated.Notice)
 }
@@ -108,9 +116,10 @@ If the node requires an [access token](../security.md#tokens), set ~TOKENRING_TO
 			return
 		}
 		name := strings.TrimPrefix(c.CommandPath(), "tokenring ")
-		purpose := c.Short + map[string]string{"serve": ", with [settings](settings.md)", "limits set": ", with a flag for each [field](fields.md)"}[name]
+		purpose := c.Short + map[string]string{"serve": ", with [settings](settings.md)", "proxy": ", with [settings](settings.md#proxy)",
+			"limits set": ", with a flag for each [field](fields.md)"}[name]
 		page += generated.Row("`"+strings.TrimSuffix(c.UseLine(), " [flags]")+"`", purpose)
-		if rows := ownFlags(c); rows != "" && name != "serve" {
+		if rows := ownFlags(c); rows != "" && name != "serve" && name != "proxy" {
 			flags += fmt.Sprintf("\n## %s\n\n%s", name, rows)
 		}
 	}

@@ -6,14 +6,14 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/tokenring/tokenring/cmd/tokenring/internal/daemon"
 	"github.com/tokenring/tokenring/transport/embedded"
 )
 
 func newServe() *cobra.Command {
-	var check bool
-	c := &cobra.Command{
+	return newNodeCommand(daemon.AddFlags, &cobra.Command{
 		Use:   "serve",
 		Short: "Run one node",
 		Long: `Run one node. Without flags, it forms a single-node cluster.
@@ -32,16 +32,40 @@ set, serve runs as "tokenring ratelimit", unless TOKENRING_ENVOY_CONFIG is set.`
 		Example: `  tokenring serve
   tokenring serve --limits limits.yaml
   tokenring serve --cluster shop-eu --join 10.0.0.1:7946,10.0.0.2:7946`,
-		Annotations: exits("0 stopped by a signal, 1 error"),
-		Args:        noArguments,
-		RunE: func(c *cobra.Command, _ []string) error {
-			if check {
-				return daemon.Check(c.Flags(), process(c))
-			}
-			return daemon.Serve(c.Context(), c.Flags(), process(c))
-		},
+	})
+}
+
+func newProxy() *cobra.Command {
+	return newNodeCommand(daemon.AddProxyFlags, &cobra.Command{
+		Use:   "proxy",
+		Short: "Run one node that limits the requests of an application",
+		Long: `Run one node in front of an application. It checks each request, and either
+passes it on or responds with 429. Each client address has its own bucket,
+unless the limit has identify.
+
+It takes every setting of "tokenring serve", from flags, variables or the
+--config file. By default it opens no port to other hosts. With --join, the
+proxies on a site's hosts form a cluster, and share their limits.
+
+For several ports, list them under "proxies" in the --config file.`,
+		Example: `  tokenring proxy --to http://127.0.0.1:3000 --rate 100/m
+  tokenring proxy --to http://127.0.0.1:3000 --from :8000 \
+    --limits limits.yaml --limit web,monthly --join 10.0.0.1:7946`,
+	})
+}
+
+// newNodeCommand completes a command that runs a node with the settings of addFlags.
+func newNodeCommand(addFlags func(*pflag.FlagSet), c *cobra.Command) *cobra.Command {
+	var check bool
+	c.Annotations = exits("0 stopped by a signal, 1 error")
+	c.Args = noArguments
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		if check {
+			return daemon.Check(c.Flags(), process(c))
+		}
+		return daemon.Serve(c.Context(), c.Flags(), process(c))
 	}
-	daemon.AddFlags(c.Flags())
+	addFlags(c.Flags())
 	c.Flags().BoolVar(&check, "check", false, "validate the settings and their files, and exit")
 	for _, name := range []string{daemon.ConfigName, "limits"} {
 		_ = c.MarkFlagFilename(name, "yaml", "yml", "json") // fails only if the flag does not exist

@@ -71,7 +71,7 @@ func New(c Config) *Limiter {
 		labels := prometheus.Labels{"of": c.Of}
 		c.Metrics.MustRegister(
 			prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-				Name: "tokenring_connections", Help: "Open connections by port (http, grpc, resp, operators, metrics), and open gRPC check streams (streams).", ConstLabels: labels,
+				Name: "tokenring_connections", Help: "Open connections by port (http, grpc, resp, proxy, operators, metrics), open gRPC check streams (streams), and running requests of each port of the proxy (requests ADDRESS).", ConstLabels: labels,
 			}, func() float64 { return limiter.count(&limiter.open) }),
 			prometheus.NewCounterFunc(prometheus.CounterOpts{
 				Name: "tokenring_connections_refused_total", Help: "Connections and streams refused because too many were open, by port.", ConstLabels: labels,

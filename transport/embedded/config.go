@@ -144,6 +144,10 @@ type Config struct {
 	// safe only in a network without untrusted clients. By default it is off.
 	TrustClientID bool
 
+	// Proxies lists the ports on which the node stands in front of an application, as `tokenring proxy` does. Close waits
+	// for their running requests first. By default there are none.
+	Proxies []Proxy
+
 	// Envoy enables and configures Envoy's rate limit service. By default, the service is off.
 	Envoy *envoy.Config
 	// PlainHTTP restricts the TLS of ClientCerts to the gRPC port, and serves the HTTP, RESP, admin and metrics ports in

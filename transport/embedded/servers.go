@@ -27,6 +27,8 @@ type serverDeps struct {
 	queue    *fairqueue.Queue
 	grpcTLS  *tls.Config // nil for plain text
 	otherTLS *tls.Config // for the HTTP, RESP, admin and metrics ports; nil for plain text
+
+	missingHeader func(limit, header string) // counts and logs a request without the identify header of its limit
 }
 
 // buildServers builds the servers for clients and operators, and wraps their listeners.
@@ -38,6 +40,7 @@ func (n *Node) buildServers(parts backendParts) {
 	n.http = n.newHTTPServer(deps)
 	n.grpc = n.newGRPCServer(deps, grpcStreams)
 	n.resp = n.newRESPServer(deps, parts)
+	n.proxy = n.newProxy(deps)
 	n.admin = n.newAdminServer(deps, parts)
 	if c.Ports.Metrics != nil {
 		n.metrics = admin.NewServer(admin.MetricsOnly(c.Registry, c.MetricsPath), deps.otherTLS, n.log)
@@ -46,6 +49,7 @@ func (n *Node) buildServers(parts backendParts) {
 
 func (n *Node) newServerDeps() serverDeps {
 	c := &n.config
+	logMissingHeader := clientlog.MissingHeader(n.log)
 	deps := serverDeps{
 		identity: identity.New(identity.Config{
 			TrustedProxies: c.TrustedProxies,
@@ -58,6 +62,10 @@ func (n *Node) newServerDeps() serverDeps {
 			Advise:         clientlog.WarnOnce(n.log),
 		}),
 		queue: fairqueue.ForBatches(c.Registry),
+		missingHeader: func(limit, header string) {
+			n.core.CountMissingHeader(limit)
+			logMissingHeader(limit, header)
+		},
 	}
 	if c.ClientCerts != nil {
 		deps.grpcTLS = handshake.NotingNames(c.ClientCerts.ForClients())
@@ -98,18 +106,14 @@ func (n *Node) buildEnvoy(deps serverDeps, grpcConns *connlimit.Limiter) {
 
 func (n *Node) newHTTPServer(deps serverDeps) *httpapi.Server {
 	c := &n.config
-	logMissingHeader := clientlog.MissingHeader(n.log)
 	config := httpapi.Config{
-		Limiter:  n.core,
-		Leases:   n.core,
-		Identity: deps.identity,
-		Refusals: n.activity.refusals,
-		Queue:    deps.queue,
-		Identify: n.core.Identify,
-		MissingHeader: func(limit, header string) {
-			n.core.CountMissingHeader(limit)
-			logMissingHeader(limit, header)
-		},
+		Limiter:        n.core,
+		Leases:         n.core,
+		Identity:       deps.identity,
+		Refusals:       n.activity.refusals,
+		Queue:          deps.queue,
+		Identify:       n.core.Identify,
+		MissingHeader:  deps.missingHeader,
 		PlanFrom:       n.core.PlanFrom,
 		Reserves:       n.core.Reserves,
 		Defined:        n.isDefined,

@@ -116,6 +116,7 @@ func (c *Config) findProblems(adminAddr string) problems {
 	p.checkAddresses(c)
 	p.checkNumbers(c)
 	p.checkEvents(c)
+	p.checkProxies(c)
 	p.checkBackend(c)
 	p.checkRules(c)
 	p.checkSecurity(c, adminAddr)

@@ -183,6 +183,9 @@ type Node struct {
 	HTTP, GRPC, Admin, Gossip, Peer string // host:port
 	host                            *host  // nil on loopback
 	Relay                           *Relay // stands before the peer port; nil if there is none
+	// Proxy makes the next start one of `tokenring proxy`. So does From, which is its address for visitors.
+	Proxy bool
+	From  string
 	// RESP is the address for Redis clients after the next start, "" for none.
 	RESP string
 	// Seeds are those of the next start; nil for the gossip addresses of all nodes.
@@ -209,6 +212,12 @@ type Node struct {
 // args returns the arguments of `tokenring serve`, with further flags at the end.
 func (n *Node) args(flags ...string) []string {
 	args := []string{"serve", "--id", n.ID, "--http", n.HTTP, "--grpc", n.GRPC, "--admin", n.Admin, "--gossip", n.Gossip, "--peer", n.Peer, "--drain", "200ms"}
+	if n.Proxy || n.From != "" {
+		args[0] = "proxy"
+	}
+	if n.From != "" {
+		args = append(args, "--from", n.From)
+	}
 	if !n.cluster.config.Hasty {
 		args = append(args, "--forward-timeout", "2s")
 	}

@@ -47,13 +47,19 @@ type Config struct {
 	MissingHeader func(limit, header string)
 	// PlanFrom returns the header in which a gateway names the plan for a limit, or "". It may be nil.
 	PlanFrom func(limit string) string
+	// IsGateway says that the front end is the gateway itself, so the headers that identify clients count from any peer.
+	// Addresses and plans still count only from trusted proxies.
+	IsGateway bool
 }
 
 // A Gate admits the requests of one front end. It is safe for concurrent use.
 type Gate struct {
 	config Config
 	quiet  *identity.Resolver // Identity without its logging and counting callbacks
+	naming *identity.Resolver // says from which peers the headers that identify clients count
 }
+
+var everywhere = []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), netip.MustParsePrefix("::/0")}
 
 // New returns a gate.
 func New(c Config) *Gate {
@@ -61,7 +67,10 @@ func New(c Config) *Gate {
 	if c.Refusals == nil {
 		c.Refusals = refused.New(prometheus.NewRegistry(), c.Logger)
 	}
-	g := &Gate{config: c}
+	g := &Gate{config: c, naming: c.Identity}
+	if c.IsGateway {
+		g.naming = identity.New(identity.Config{TrustedProxies: everywhere})
+	}
 	if c.Identity != nil {
 		g.quiet = c.Identity.Quiet()
 	}

@@ -50,7 +50,7 @@ func (g *Gate) AppendForGateway(
 			if i >= len(asked.Limits) {
 				value = lastValue(header, sent)
 			}
-			key = g.config.Identity.NamedBy(header, e.Peer, value)
+			key = g.naming.NamedBy(header, e.Peer, value)
 			if bucket.IsDigest(value) && !isDigestOfLast(value, header, sent) {
 				digests = append(digests, len(to)+i)
 			} else if value == "" && g.config.MissingHeader != nil {
@@ -92,7 +92,7 @@ func (g *Gate) repeatAmbiguous(asked GatewayRequest, gateway netip.Addr, sent He
 			continue
 		}
 		first := limits.CanonicalValue(header, string(sent.Peek(header)))
-		if g.config.Identity.Named(gateway, first) != g.config.Identity.Named(gateway, lastValue(header, sent)) {
+		if g.naming.Named(gateway, first) != g.naming.Named(gateway, lastValue(header, sent)) {
 			names = append(names, name)
 		}
 	}

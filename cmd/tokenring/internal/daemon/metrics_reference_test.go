@@ -30,6 +30,9 @@ func described(t *testing.T) (all []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if err := s.loadSites(values{"to": {value: "http://" + unusedAddr(t)}, "from": {value: "127.0.0.1:0"}}); err != nil {
+		t.Fatal(err)
+	}
 	log := slog.New(slog.DiscardHandler)
 	c, err := s.config(log)
 	if err != nil {

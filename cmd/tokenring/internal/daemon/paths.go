@@ -48,7 +48,7 @@ func (all values) resolvePaths(path string) error {
 	dir, _ := filepath.Split(path)
 	for name, g := range all {
 		isRelative := g.value != "" && !filepath.IsAbs(g.value)
-		if isRelative && slices.Contains(pathKinds, find(name).kind) {
+		if set := find(name); isRelative && set != nil && slices.Contains(pathKinds, set.kind) {
 			all[name] = given{dir + g.value, g.origin}
 		}
 	}

@@ -15,7 +15,7 @@ func TestReleasedSettings(t *testing.T) {
 	for _, v := range referenceVariables {
 		names = append(names, "variable of ratelimit "+v.name)
 	}
-	for _, s := range settings {
+	for _, s := range allSettings {
 		names = append(names, "variable "+Variable(s.name), "setting "+s.name)
 	}
 	released.Keep(t, "settings", names)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 )
@@ -88,7 +89,7 @@ func (s *Settings) reviewSettings(log *slog.Logger) error {
 
 // changedIn returns the names of the settings that have another value in next.
 func (all values) changedIn(next values) (names []string) {
-	for _, set := range settings {
+	for _, set := range append(slices.Clip(allSettings), setting{name: sitesField}) {
 		if all.orDefault(set) != next.orDefault(set) {
 			names = append(names, set.name)
 		}
@@ -99,6 +100,9 @@ func (all values) changedIn(next values) (names []string) {
 func (all values) orDefault(set setting) string {
 	if g, ok := all[set.name]; ok {
 		return g.value
+	}
+	if all.isProxy() {
+		return all.proxyDefault(set)
 	}
 	return set.value
 }

@@ -37,7 +37,7 @@ type Process struct {
 // an error is logged and replaced with ErrLogged.
 func Serve(ctx context.Context, flags *pflag.FlagSet, p Process) error {
 	marker := referenceMarker(p.Environ)
-	if marker != "" && flags.NFlag() == 0 {
+	if marker != "" && flags.NFlag() == 0 && !isProxyCommand(flags) {
 		return ServeReference(ctx, p)
 	}
 	return LogExit(JSONLogger(flags, p.Environ, p.Stderr), loadAndServe(ctx, flags, marker, p))
@@ -83,6 +83,9 @@ func serve(ctx context.Context, s Settings, p Process, log *slog.Logger) error {
 	if err := s.fallBack(ctx, log); err != nil {
 		return err
 	}
+	if err := s.checkLimitNames(); err != nil {
+		return err
+	}
 	c, err := s.config(log)
 	if err != nil {
 		return err
@@ -117,7 +120,7 @@ func serve(ctx context.Context, s Settings, p Process, log *slog.Logger) error {
 		select {
 		case <-ctx.Done():
 			log.Info("leaving", "drain", s.Drain)
-			manager.tellStopping(s.Drain)
+			manager.tellStopping(s.Drain + s.longestTimeout())
 			n.Leave(context.Background())
 			time.Sleep(s.Drain)
 		case err = <-n.Failed():
@@ -148,6 +151,9 @@ func (s *Settings) config(log *slog.Logger) (embedded.Config, error) {
 		})
 	}
 	if err := s.listen(&c.Ports); err != nil {
+		return c, errors.Join(err, c.Ports.Close())
+	}
+	if err := s.listenForVisitors(&c); err != nil {
 		return c, errors.Join(err, c.Ports.Close())
 	}
 	if s.DataDir != "" {

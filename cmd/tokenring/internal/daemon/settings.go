@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -46,6 +47,9 @@ type Settings struct {
 	TLSClientCA string
 
 	EnvoyCallers []netip.Prefix // nil for loopback and private networks
+
+	sites []site // the ports of tokenring proxy; nil for serve
+	rate  string // defines the limit of the proxy in place of a limits file; "" for none
 
 	// Only the variables of envoyproxy/ratelimit set the following fields.
 	MergeDomains bool              // the files for Envoy may share a domain
@@ -100,10 +104,10 @@ var settings = []setting{
 
 	{name: "http", kind: "address", value: ":8080",
 		usage: "listen address of the HTTP API, /healthz and /readyz",
-		set:   func(s *Settings, v string) error { return SetListen(&s.HTTP, v) }},
+		set:   func(s *Settings, v string) error { return s.setClientPort(&s.HTTP, v) }},
 	{name: "grpc", kind: "address", value: ":8081",
 		usage: "listen address of the gRPC API and Envoy's rate limit service",
-		set:   func(s *Settings, v string) error { return SetListen(&s.GRPC, v) }},
+		set:   func(s *Settings, v string) error { return s.setClientPort(&s.GRPC, v) }},
 	{name: "resp", kind: "address",
 		usage: "listen address for Redis clients (RESP), such as :6379 (default none)",
 		set:   func(s *Settings, v string) error { return setOptional(&s.RESP, v, SetListen) }},
@@ -292,14 +296,18 @@ var settings = []setting{
 		set:   func(s *Settings, v string) error { return setLogFormat(&s.LogJSON, v) }},
 }
 
-// IsSetting reports whether name is a flag of serve, and so a field of the settings file.
-func IsSetting(name string) bool { return find(name) != nil }
+// IsSetting reports whether name is a flag of serve, or a field that only a settings file for proxy has.
+func IsSetting(name string) bool {
+	return name == "to" || name == sitesField || slices.ContainsFunc(settings, func(s setting) bool { return s.name == name })
+}
+
+var allSettings = slices.Concat(settings, proxySettings)
 
 // find returns the setting with a name, or nil.
 func find(name string) *setting {
-	for i := range settings {
-		if settings[i].name == name {
-			return &settings[i]
+	for i := range allSettings {
+		if allSettings[i].name == name {
+			return &allSettings[i]
 		}
 	}
 	return nil
@@ -332,7 +340,11 @@ func (t *text) Set(v string) error {
 func AddFlags(flags *pflag.FlagSet) {
 	flags.SortFlags = false
 	flags.Var(&text{kind: "file"}, ConfigName, "YAML configuration file; its fields are the flag names (default none)")
-	for _, s := range settings {
+	addFlags(flags, settings)
+}
+
+func addFlags(flags *pflag.FlagSet, of []setting) {
+	for _, s := range of {
 		f := flags.VarPF(&text{value: s.value, kind: s.kind, list: s.list}, s.name, "", s.usage)
 		if s.kind == switchKind {
 			f.NoOptDefVal = "true"

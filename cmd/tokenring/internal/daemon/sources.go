@@ -3,6 +3,7 @@ package daemon
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"regexp"
@@ -53,6 +54,9 @@ func readSources(flags *pflag.FlagSet, environ []string) (Settings, values, erro
 	if err != nil {
 		return Settings{}, nil, whyNotRead(err)
 	}
+	if err := all.fitCommand(flags); err != nil {
+		return Settings{}, nil, err
+	}
 	merge, err := MergeDomains(environ)
 	return Settings{withoutValue: withoutValue(flags, environ), MergeDomains: merge}, all, err
 }
@@ -70,6 +74,9 @@ func CheckSettings(path string, data []byte) (warnings []*limits.FileError, err 
 	if err != nil {
 		return nil, err
 	}
+	if err := s.checkLimitNames(); err != nil {
+		return nil, err
+	}
 	for _, w := range s.Limits.Warnings() {
 		warnings = append(warnings, &limits.FileError{File: s.LimitsFile, Faults: []limits.Fault{w}})
 	}
@@ -81,11 +88,12 @@ func CheckSettings(path string, data []byte) (warnings []*limits.FileError, err 
 
 // with returns the settings with the given values, and reads the files that they name.
 func (s Settings) with(all values, hostname func() (string, error)) (Settings, error) {
+	if err := s.loadSites(all); err != nil {
+		return Settings{}, err
+	}
 	for _, set := range settings {
 		g, ok := all[set.name]
-		if !ok {
-			g.value = set.value
-		}
+		g.value = all.orDefault(set)
 		var err error
 		if set.name == "id" && !ok {
 			err = setHostname(&s.ID, hostname)
@@ -97,7 +105,7 @@ func (s Settings) with(all values, hostname func() (string, error)) (Settings, e
 		}
 	}
 	for _, step := range []func(values) error{
-		s.loadSecurity, s.loadTLS, s.loadTokens, s.validate, s.loadLimits, s.loadEnvoy,
+		s.refuseLoops, s.loadSecurity, s.loadTLS, s.loadTokens, s.validate, s.loadLimits, s.loadEnvoy,
 	} {
 		if err := step(all); err != nil {
 			return Settings{}, err
@@ -237,6 +245,12 @@ func fromMapping(path string, root *yaml.Node) (values, error) {
 			return nil, fmt.Errorf("%s: belongs in a file for --%s, not in a settings file: expected such a file in that flag, "+
 				"or its path in the field %[2]s", origin, flag)
 		}
+		if key.Value == sitesField {
+			if err := all.addSites(path, origin, root.Content[i+1]); err != nil {
+				return nil, err
+			}
+			continue
+		}
 		set := findField(key.Value)
 		if set == nil {
 			return nil, fmt.Errorf("%s:%d: %q is not a field: %s", path, key.Line, key.Value, suggestField(key.Value))
@@ -332,10 +346,16 @@ func setHostname(to *string, hostname func() (string, error)) error {
 // loadLimits reads the limits file, if there is one.
 func (s *Settings) loadLimits(all values) error {
 	s.Limits = limits.Default(s.OnFailure)
+	if s.rate != "" {
+		return s.defineRate(all)
+	}
 	if s.LimitsFile == "" {
 		return nil
 	}
 	data, err := readFile(s.LimitsFile)
+	if s.sites != nil && errors.Is(err, fs.ErrNotExist) {
+		err = fmt.Errorf("%w: expected a limits file. The name of a limit belongs in --limit, and a rate in --rate", err)
+	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", all["limits"].origin, err)
 	}

@@ -18,12 +18,15 @@ func Check(flags *pflag.FlagSet, p Process) error {
 	if err != nil {
 		return err
 	}
-	return s.checkStart(all, p.Hostname)
+	if err := s.checkStart(all, p.Hostname); err != nil {
+		return err
+	}
+	return s.checkLimitNames()
 }
 
-// checkStart returns the first reason for which a node would not start with the given values.
-func (s Settings) checkStart(all values, hostname func() (string, error)) error {
-	s, err := s.with(all, hostname)
+// checkStart applies the given values, and returns the first reason for which a node would not start with them.
+func (s *Settings) checkStart(all values, hostname func() (string, error)) (err error) {
+	*s, err = s.with(all, hostname)
 	if err != nil {
 		return whyNotRead(err)
 	}
@@ -59,6 +62,9 @@ func (s Settings) atStart(all values, hostname func() (string, error)) (Settings
 	s.given, s.hostname = all, hostname
 	s.LimitsFile, s.EnvoyConfig = all["limits"].value, all["envoy-config"].value
 	s.limitsRefusal = whyNotRead(s.loadLimits(all))
+	if s.rate != "" && s.limitsRefusal != nil { // a mistake in the settings, which no earlier limits may hide
+		return Settings{}, s.limitsRefusal
+	}
 	s.rulesRefusal = whyNotRead(s.loadEnvoy(all))
 	s.chooseData(all)
 	return s, nil

@@ -27,6 +27,9 @@ func (s *Settings) warnOfSettings(log warner) {
 	s.warnOfReaders(log)
 	s.warnOfAnonymous(log)
 	s.warnOfNetworks(log)
+	if s.sites != nil && s.rate == "" && s.LimitsFile == "" {
+		log.Warn("the proxy has neither --rate nor --limits, so unless a command defines its limits, each client gets 1 request per second")
+	}
 }
 
 func warnOfOverrides(all []override, log warner) {
