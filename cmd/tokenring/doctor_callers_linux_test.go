@@ -131,6 +131,19 @@ func TestDoctorNoticesRefusedCallers(t *testing.T) {
 	}
 }
 
+func TestDoctorNoticesUntrustedGateway(t *testing.T) {
+	inContainer(t, "open", []string{publicIP, privateIP}, func(t *testing.T) {
+		runForCallers(t, openNode)
+		for range 10 {
+			sendRaw(t, publicIP+":8080", rawRequest("GET /v1/authorize/default", "", "X-Forwarded-For: 198.18.0.1"))
+		}
+		awaitDiagnosis(t, 2, publicIP+" (HTTP, not in --trusted-proxies)", ignoreSetup, "-o", "json")
+		if !strings.Contains(adminText(t, "/metrics"), noRepeatedRefusals) {
+			t.Error("checks that were decided count as refused")
+		}
+	})
+}
+
 func TestDoctorIgnoresStrayTraffic(t *testing.T) {
 	for name, line := range map[string]string{"open": openNode, "closed": closedNode} {
 		inContainer(t, name, []string{publicIP, privateIP}, func(t *testing.T) {

@@ -127,6 +127,7 @@ type Report struct {
 }
 
 // A RefusedCaller is a client whose checks were refused for lack of permission, most recently within the last minute.
+// It can also be an untrusted proxy, of whose checks only the client addresses were refused.
 type RefusedCaller struct {
 	From   string `json:"from"` // the client's address
 	API    string `json:"api"`

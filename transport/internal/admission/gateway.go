@@ -36,6 +36,7 @@ type GatewayRequest struct {
 func (g *Gate) AppendForGateway(
 	to []node.Check, e identity.Evidence, sent Headers, asked GatewayRequest,
 ) (checks []node.Check, address string, err error) {
+	g.watchUntrustedProxy(e)
 	names := g.repeatAmbiguous(asked, e.Peer, sent)
 	if len(names) > len(asked.Limits) {
 		asked.MaxWaitMS = nil // a repeated header has added a second key, and a check with several keys cannot wait for tokens

@@ -77,6 +77,14 @@ func (g *Gate) RefusedGateway(gateway netip.Addr, limits []string, err error) {
 	}
 }
 
+// watchUntrustedProxy records a peer that forwards a client's address without being a trusted proxy. Any visitor can
+// send that header, so only a peer that keeps doing it makes tokenring doctor fail.
+func (g *Gate) watchUntrustedProxy(e identity.Evidence) {
+	if len(e.ForwardedFor) > 0 && !g.config.Identity.IsProxy(e.Peer) {
+		g.config.Refusals.Add(refused.Call{From: e.Peer, API: "HTTP", Reason: checkup.UntrustedProxy})
+	}
+}
+
 // RefusedEnvoy records the error of AdmitEnvoy.
 func (g *Gate) RefusedEnvoy(callers *EnvoyCallers, e identity.Evidence, err error) {
 	client, tokenErr := g.quiet.AdmitFrom(withoutOwnAddress(e), callers.networks())

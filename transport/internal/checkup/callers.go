@@ -28,6 +28,10 @@ const (
 	NoCertificate    = "no valid client certificate"
 )
 
+// UntrustedProxy is the reason for a peer that forwards client addresses without being a trusted proxy. Only those addresses
+// are refused, not its checks. The text names the flag, since an older node shows it without a remedy.
+const UntrustedProxy = "not in --trusted-proxies"
+
 var remedies = map[string]string{
 	Untrusted:        "Add its address to --trusted-callers, or give it a token with the permission key or a client certificate.",
 	Unidentified:     "Make its proxy send the caller's address, or give it a token with the permission key.",
@@ -35,6 +39,7 @@ var remedies = map[string]string{
 	WrongToken:       "Give it a current token from --tokens: the token itself, not the path of a file.",
 	WeakToken:        "Give its token the permission key in --tokens.",
 	UntrustedGateway: "Add the gateway to --trusted-proxies.",
+	UntrustedProxy:   "Add the gateway to --trusted-proxies.",
 	UntrustedEnvoy:   "List the networks of all your Envoys in --envoy-callers (TOKENRING_ENVOY_CALLERS), or correct their token or client certificate.",
 	NoCertificate:    "Give it a client certificate that the node accepts.",
 }
@@ -42,13 +47,43 @@ var remedies = map[string]string{
 // Remedy returns the advice for a refusal reason. An unknown reason, as from a newer node, gets generic advice.
 func Remedy(reason string) string { return cmp.Or(remedies[reason], "See the node's log.") }
 
-// OfRefused returns one finding about the refused callers of all nodes, which are given by node id. If some were
-// refused repeatedly, it is a Fault that names only those. Otherwise it is a Hint.
+// OfRefused returns one finding about the refused callers of all nodes, which are given by node id, and one about untrusted
+// proxies. If some were refused repeatedly, a finding is a Fault that names only those. Otherwise it is a Hint.
 func OfRefused(byNode map[string][]report.RefusedCaller) (found Findings) {
+	callers, proxies := map[string][]report.RefusedCaller{}, map[string][]report.RefusedCaller{}
+	for node, all := range byNode {
+		for _, c := range all {
+			if c.Reason == UntrustedProxy {
+				proxies[node] = append(proxies[node], c)
+			} else {
+				callers[node] = append(callers[node], c)
+			}
+		}
+	}
+	switch level, where, who, remedy := summarize(callers); {
+	case level == Fault:
+		found.add(Callers, Fault, remedy+" If a caller is not yours, block it. This clears a minute after the last refusal.",
+			"Callers keep being refused on %s: %s. Most callers then fail open, so their requests are not limited.", where, who)
+	case who != "":
+		found.add(Callers, Hint, "None, unless a caller is yours. If it is: "+remedy, "A few checks were refused on %s: %s.", where, who)
+	}
+	switch level, where, who, remedy := summarize(proxies); {
+	case level == Fault:
+		found.add(Callers, Fault, remedy+" Never add an address that is not yours. This clears a minute after its last such request.",
+			"An untrusted gateway keeps sending client addresses to %s: %s. They are ignored, so all its clients share one bucket.", where, who)
+	case who != "":
+		found.add(Callers, Hint, "None, unless the sender is your gateway. If it is: "+remedy,
+			"The client address of a few requests was ignored on %s: %s.", where, who)
+	}
+	return found
+}
+
+// summarize returns the level of a finding about some callers, and the nodes, callers and remedies that it lists.
+func summarize(byNode map[string][]report.RefusedCaller) (level Level, where, who, remedy string) {
 	// Sum each caller's refusals over all nodes, since a client spreads its checks. Skip the first one on each node, or a
 	// port scanner that visits every node once would look like a misconfigured service.
 	repetitions := map[string]int{}
-	level := Hint
+	level = Hint
 	isService := func(c report.RefusedCaller) bool { return 1+repetitions[nameOf(c)] >= Repeats }
 	for _, callers := range byNode {
 		for _, c := range callers {
@@ -72,15 +107,7 @@ func OfRefused(byNode map[string][]report.RefusedCaller) (found Findings) {
 	if len(names) > MaxCallers {
 		names = append(names[:MaxCallers], "and others")
 	}
-	where, who, remedy := strings.Join(distinct(nodes), ", "), strings.Join(names, ", "), strings.Join(distinct(do), " ")
-	switch {
-	case level == Fault:
-		found.add(Callers, Fault, remedy+" If a caller is not yours, block it. This clears a minute after the last refusal.",
-			"Callers keep being refused on %s: %s. Most callers then fail open, so their requests are not limited.", where, who)
-	case who != "":
-		found.add(Callers, Hint, "None, unless a caller is yours. If it is: "+remedy, "A few checks were refused on %s: %s.", where, who)
-	}
-	return found
+	return level, strings.Join(distinct(nodes), ", "), strings.Join(names, ", "), strings.Join(distinct(do), " ")
 }
 
 func nameOf(c report.RefusedCaller) string {

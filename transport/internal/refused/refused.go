@@ -93,7 +93,8 @@ type Call struct {
 	Stream     bool     // a whole gRPC stream was refused, before any of its checks was read
 }
 
-// Add counts a refused check, and logs it unless a similar warning was logged in the last minute.
+// Add counts a refused check, and logs it unless a similar warning was logged in the last minute. A check with the reason
+// checkup.UntrustedProxy was decided, so it is only listed by Recent.
 func (m *Monitor) Add(c Call) {
 	c.From = c.From.Unmap().WithZone("")
 	switch isService, logs := m.count(c); {
@@ -137,6 +138,9 @@ func (m *Monitor) count(c Call) (isService, logs bool) {
 	if r.count >= h.length() || time.Since(h.best.last) >= quietAfter {
 		h.best, h.from = r, c.From
 	}
+	if c.Reason == checkup.UntrustedProxy {
+		return false, false
+	}
 	isService = r.count == checkup.Repeats
 	logged := &m.loggedStray
 	if isService {
@@ -166,7 +170,8 @@ func makeRoom[K comparable, V interface{ length() int }](all map[K]V, size int) 
 }
 
 // Recent returns the callers that were refused in the last minute, most refusals first. It returns up to
-// checkup.MaxCallers+1, so that a finding can say "and others". The result is never nil.
+// checkup.MaxCallers+1, so that a finding can say "and others", and as many untrusted proxies, so that neither kind
+// hides the other. The result is never nil.
 func (m *Monitor) Recent() []report.RefusedCaller {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -184,5 +189,13 @@ func (m *Monitor) Recent() []report.RefusedCaller {
 	slices.SortFunc(all, func(a, b report.RefusedCaller) int {
 		return cmp.Or(b.Checks-a.Checks, cmp.Compare(a.From, b.From), cmp.Compare(a.API, b.API), cmp.Compare(a.Reason, b.Reason))
 	})
-	return all[:min(len(all), checkup.MaxCallers+1)]
+	listed, counts := all[:0], map[bool]int{}
+	for _, c := range all {
+		isProxy := c.Reason == checkup.UntrustedProxy
+		counts[isProxy]++
+		if counts[isProxy] <= checkup.MaxCallers+1 {
+			listed = append(listed, c)
+		}
+	}
+	return listed
 }
