@@ -8,8 +8,7 @@ import (
 // evasions returns a finding for each kind of forged header that got another bucket or limit.
 func (p *probe) evasions() (found []Finding) {
 	for _, f := range p.forgeries {
-		known := slices.ContainsFunc(found, func(other Finding) bool { return other.Code == f.evasion.code })
-		if !known && (p.winsTrials(f) || p.getsOtherLimit(f) || p.getsOtherBucket(f)) {
+		if !f.evasion.in(found) && (p.winsTrials(f) || p.getsOtherLimit(f) || p.getsOtherBucket(f)) {
 			found = append(found, f.evasion.found(f.name)...)
 		}
 	}

@@ -17,6 +17,11 @@ func (k *kind) found(args ...any) []Finding {
 	return []Finding{{k.code, fmt.Sprintf(k.format, args...), k.causes, k.verdict}}
 }
 
+// in reports whether one of the findings has the code of k.
+func (k *kind) in(found []Finding) bool {
+	return slices.ContainsFunc(found, func(f Finding) bool { return f.Code == k.code })
+}
+
 const (
 	inShadowMode = "The limit is in shadow mode. Run tokenring limits set LIMIT --shadow=false, or remove shadow_mode from an Envoy rule."
 	fromCache    = "A cache responds in place of the site. Probe a URL that is not cached, or the server behind the cache."
@@ -35,11 +40,12 @@ var failsOpen = []string{
 }
 
 // noLimit has the reasons for which a request passes without rate limit headers.
-var noLimit = slices.Concat([]string{
+var noLimit = []string{
 	"The gateway or middleware skips this route or method. Add the limit to it.",
+	"In nginx, an add_header in the location hides the inherited rate limit headers. Repeat their lines there.",
 	inShadowMode,
 	"Your key or its plan is unlimited. Look it up with tokenring key show --all-limits KEY.",
-}, failsOpen)
+}
 
 // Findings of a site that is limited.
 var (
@@ -51,6 +57,11 @@ var (
 	deniedAfter = &kind{"denied", Limited, "The site allowed %d requests, and then denied the rest. It hides its rate limit headers.", []string{
 		"If that is a multiple of your limit, the nodes may not have formed one cluster. Compare tokenring members on each.",
 	}}
+	alsoChecked = &kind{"also_checked", Limited, "The requests were also checked under %s, but refills or other traffic hide its count.", nil}
+	tokensLeft  = &kind{notExhausted.code, Limited, "None of %d requests was denied, since tokens were left. The probe has not seen a denial.", []string{
+		"To confirm that the site enforces denials, raise --max-requests, or give your key an override with a lower limit.",
+		"If you expect a lower limit, which is not named above, it is not enforced. " + inShadowMode,
+	}}
 	forgeriesIgnored = &kind{"forgeries_ignored", Limited, "The forged headers changed nothing.", nil}
 )
 
@@ -60,7 +71,10 @@ var (
 		"The key's owner responds too late. Run tokenring members.", oneServer,
 	})}
 	neverDenied = &kind{"never_denied", NotLimited, "None of %d requests in %.1f s was denied or had rate limit headers.",
-		slices.Concat(noLimit, []string{"The site hides the headers, and its limit allows that many. Raise --max-requests.", fromCache})}
+		slices.Concat(noLimit, []string{
+			"The gateway fails open without marking the response, as Envoy and Traefik do. Read its log, and run tokenring doctor.",
+			"The site hides the headers, and its limit allows that many. Raise --max-requests.", fromCache,
+		})}
 	notEnforced = &kind{"not_enforced", NotLimited, "Requests passed although their bucket was empty.", []string{
 		inShadowMode, "The site ignores the result of its check. Make it respond with 429.",
 	}}

@@ -58,6 +58,14 @@ func (p *probe) showsLevels() bool {
 	return p.responses.any(func(r response) bool { return r.hasLimits() && !r.denied })
 }
 
+// noDenialWasDue reports whether every response shows enforced limits with tokens left. Only the header RateLimit, which
+// names its limits, tells that they are enforced: Envoy's headers also show a limit in shadow mode.
+func (p *probe) noDenialWasDue() bool {
+	hasUnnamed := slices.ContainsFunc(p.responses.limits(), func(l Limit) bool { return l.Name == "" })
+	mayBeDue := func(r response) bool { return r.shadow || !r.hasTokens() }
+	return !hasUnnamed && !p.responses.of(nil).any(mayBeDue)
+}
+
 // isRefused reports whether a request seems to have failed before it reached the limiter: the response has no rate limit headers,
 // and is a 5xx, or a 4xx other than the status of the probe's first response.
 func (p *probe) isRefused(r response) bool {
@@ -101,8 +109,15 @@ func (p *probe) judgeCounts() (found []Finding) {
 	if len(passedUnseen) > 0 {
 		return p.judgeUnchecked(passedUnseen)
 	}
-	for _, l := range p.judgedLimits() {
-		found = append(found, p.judgeLimit(p.series(l, p.responses))...)
+	limits := p.judgedLimits()
+	oneIsProven := slices.ContainsFunc(limits, func(l Limit) bool { return p.series(l, p.responses).provesOneBucket() })
+	for _, l := range limits {
+		ofLimit := p.judgeLimit(p.series(l, p.responses))
+		// A proven limit shows that the nodes count together, so the lack of evidence for another does not weigh against it.
+		if oneIsProven && (refills.in(ofLimit) || busy.in(ofLimit)) {
+			ofLimit = alsoChecked.found(p.describe(l))
+		}
+		found = append(found, ofLimit...)
 	}
 	if found == nil {
 		return exhausted.found() // only a forged request has headers

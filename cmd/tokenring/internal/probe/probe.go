@@ -95,7 +95,7 @@ func (p *probe) gather(ctx context.Context) {
 		return
 	}
 	p.send(ctx, slices.Clone(p.forgeries))
-	if verdictOf(p.judge()) != Limited {
+	if found := p.judge(); verdictOf(found) != Limited || alsoChecked.in(found) {
 		p.send(ctx, append(plain(trials), slices.Repeat([]*forgery{p.suspect()}, trials)...))
 	}
 	if !verdictOf(p.judge()).Failed() {

@@ -45,6 +45,9 @@ func adding(policy string, left func(n int) int) edit {
 	}
 }
 
+// quota adds a second limit that all requests share.
+var quota = adding("q=10000;w=2592000", func(n int) int { return 10000 - n })
+
 // storing puts an old value of a header before that of an allowed request, or in its place.
 func storing(name, old string, keeps bool) edit {
 	return func(_ int, _ *http.Request, res *http.Response) {
@@ -61,6 +64,7 @@ func storing(name, old string, keeps bool) edit {
 func TestFindings(t *testing.T) {
 	exhaust := Config{Exhaust: true, MaxRequests: 200}
 	const address, isDegraded = "X-Forwarded-For", "X-RateLimit-Degraded"
+	refilling := adding("q=100;w=1", func(n int) int { return 98 + 1/n }) // gains a token for each request
 	third := func(n int, _ *http.Request) bool { return n == 3 }
 	for name, c := range map[string]struct {
 		site   site
@@ -84,6 +88,11 @@ func TestFindings(t *testing.T) {
 		"light other traffic":   {site: site{edit: adding("q=13;w=99", func(n int) int { return max(13-n-n/3, 0) })}, want: oneBucket},
 		"stored header too":     {site: site{edit: storing("RateLimit", `"api";r=9;t=6`, true)}, want: oneBucket},
 		"stored older header":   {site: site{headers: "older", edit: storing("X-RateLimit-Remaining", "9", true)}, want: oneBucket},
+		"beside a busy limit":   {site: site{capacity: 100_000, period: time.Hour, others: 2 * time.Microsecond, edit: quota}, want: alsoChecked},
+		"beside a fast limit":   {site: site{capacity: 100, edit: refilling}, want: alsoChecked},
+		"exhaust, 600/m":        {site{capacity: 600, latency: 100 * time.Millisecond}, exhaust, tokensLeft},
+		"exhaust, 1000/m":       {site{capacity: 1000}, exhaust, tokensLeft},
+		"exhaust, large quota":  {site{kind: "quota", capacity: 10000, period: 720 * time.Hour}, exhaust, tokensLeft},
 		"exhaust, tight":        {site{capacity: 20, headers: "hidden"}, Config{Exhaust: true, MaxRequests: 30}, deniedAfter},
 		"exhaust, backlog":      {site{capacity: 30, period: time.Second, headers: "hidden", backlog: 6}, exhaust, deniedAfter},
 		"CDN refuses":           {site: site{refuses: longer("CF-Connecting-IP", 0)}, want: oneBucket},
@@ -109,6 +118,7 @@ func TestFindings(t *testing.T) {
 
 		"two nodes":         {site: site{nodes: 2}, want: separateBuckets},
 		"three nodes":       {site: site{nodes: 3, kind: "quota", headers: "envoy"}, want: separateBuckets},
+		"beside a quota":    {site: site{nodes: 2, edit: quota}, want: separateBuckets},
 		"key per request":   {site: site{nodes: 99}, want: separateBuckets},
 		"fails open":        {site: site{edit: replacing(every(1), 200, isDegraded, "true")}, want: unchecked},
 		"one server":        {site: site{edit: replacing(every(3), 200)}, want: unchecked},
@@ -116,22 +126,24 @@ func TestFindings(t *testing.T) {
 		"shadow with marks": {site: site{edit: replacing(every(1), 200, "X-RateLimit-Shadow-Denied", "true")}, want: notEnforced},
 		"shadow in Envoy":   {site{unenforced: true, kind: "quota", headers: "envoy"}, exhaust, notEnforced},
 
-		"hidden":           {site: site{headers: "hidden"}, want: noHeaders},
-		"hidden, few":      {site{headers: "hidden"}, Config{Exhaust: true, MaxRequests: 12}, untested},
-		"hidden, a server": {site{headers: "hidden", edit: replacing(every(3), 200)}, exhaust, passesAgain},
-		"one request":      {site{}, Config{MaxRequests: 1}, untested},
-		"exhausted":        {site: site{used: 10}, want: exhausted},
-		"fast refill":      {site: site{period: time.Nanosecond}, want: refills},
-		"large limit":      {site{capacity: 1000}, exhaust, notExhausted},
-		"silent cache":     {site{cached: true}, exhaust, cache},
-		"stored header":    {site: site{edit: storing("RateLimit", `"api";r=9;t=6`, false)}, want: cache},
-		"cache, hidden":    {site{edit: replacing(every(1), 200, "X-Cache", "HIT")}, exhaust, cache},
-		"redirect":         {site{edit: replacing(every(1), 301)}, exhaust, redirect},
-		"wrong path":       {site{edit: replacing(every(1), 404)}, exhaust, errorStatus},
-		"one stall":        {site: site{edit: replacing(third, 200, isDegraded, "true")}, want: degraded},
-		"fails closed":     {site: site{edit: replacing(every(1), 429, isDegraded, "true")}, want: degraded},
-		"unknown plan":     {site: site{refuses: longer("X-Plan", 64)}, want: planRead},
-		"refunded errors":  {site: site{nodes: 99, edit: func(_ int, _ *http.Request, res *http.Response) { res.StatusCode = 400 }}, want: refunded},
+		"hidden":            {site: site{headers: "hidden"}, want: noHeaders},
+		"hidden, few":       {site{headers: "hidden"}, Config{Exhaust: true, MaxRequests: 12}, untested},
+		"hidden, a server":  {site{headers: "hidden", edit: replacing(every(3), 200)}, exhaust, passesAgain},
+		"one request":       {site{}, Config{MaxRequests: 1}, untested},
+		"exhausted":         {site: site{used: 10}, want: exhausted},
+		"fast refill":       {site: site{period: time.Nanosecond}, want: refills},
+		"large, in Envoy":   {site{unenforced: true, kind: "quota", capacity: 1000, headers: "envoy"}, exhaust, notExhausted},
+		"large, and shadow": {site{capacity: 1000, edit: storing("X-RateLimit-Shadow-Denied", "true", false)}, exhaust, notExhausted},
+		"denial was due":    {site{unenforced: true, capacity: 199, period: time.Hour}, exhaust, notExhausted},
+		"silent cache":      {site{cached: true}, exhaust, cache},
+		"stored header":     {site: site{edit: storing("RateLimit", `"api";r=9;t=6`, false)}, want: cache},
+		"cache, hidden":     {site{edit: replacing(every(1), 200, "X-Cache", "HIT")}, exhaust, cache},
+		"redirect":          {site{edit: replacing(every(1), 301)}, exhaust, redirect},
+		"wrong path":        {site{edit: replacing(every(1), 404)}, exhaust, errorStatus},
+		"one stall":         {site: site{edit: replacing(third, 200, isDegraded, "true")}, want: degraded},
+		"fails closed":      {site: site{edit: replacing(every(1), 429, isDegraded, "true")}, want: degraded},
+		"unknown plan":      {site: site{refuses: longer("X-Plan", 64)}, want: planRead},
+		"refunded errors":   {site: site{nodes: 99, edit: func(_ int, _ *http.Request, res *http.Response) { res.StatusCode = 400 }}, want: refunded},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := c.site.probe(t, testseed.Rand(t), c.config)
@@ -142,6 +154,55 @@ func TestFindings(t *testing.T) {
 			}
 			t.Errorf("%s after %d requests, want %s: %s", r.Verdict, r.Requests, c.want.code, r.Findings[0].Text)
 		})
+	}
+}
+
+// A bucket of 100/s is full again before each round, if the application takes 100 ms.
+func TestBucketThatRefillsBetweenRounds(t *testing.T) {
+	fast := site{capacity: 100, period: time.Second, latency: 100 * time.Millisecond}
+	for name, c := range map[string]struct {
+		change  func(*site)
+		limited bool
+	}{
+		"right":                {func(*site) {}, true},
+		"two nodes":            {func(s *site) { s.nodes = 2 }, false},
+		"key per request":      {func(s *site) { s.nodes = 99 }, false},
+		"address":              {func(s *site) { s.believes = "X-Forwarded-For" }, false},
+		"address, and a quota": {func(s *site) { s.believes, s.edit = "X-Forwarded-For", quota }, false},
+	} {
+		s := fast
+		c.change(&s)
+		if r := s.probe(t, testseed.Rand(t), Config{}); (r.Verdict == Limited) != c.limited {
+			t.Errorf("%s: %s: %s", name, r.Verdict, r.Findings[0].Text)
+		}
+	}
+}
+
+func TestProofOfRefilledBucket(t *testing.T) {
+	const ms = time.Millisecond
+	limit := Limit{Capacity: 100, Window: 1}
+	for name, c := range map[string]struct {
+		pause  time.Duration // between rounds
+		left   []int64       // in each of the two large rounds
+		proven bool
+	}{
+		"countdown":                    {100 * ms, []int64{99, 98, 97, 96, 95, 94}, true},
+		"one token came back":          {100 * ms, []int64{99, 98, 97, 97, 96, 95}, true},
+		"two full buckets":             {100 * ms, []int64{99, 99, 98, 97, 96, 95}, false},
+		"second bucket used by others": {100 * ms, []int64{99, 98, 97, 95, 94, 92}, false},
+		"two buckets in step":          {100 * ms, []int64{99, 98, 98, 97, 97, 96}, false},
+		"second bucket not yet full":   {30 * ms, []int64{99, 98, 97, 96, 95, 94}, false},
+	} {
+		s := series{limit: limit}
+		for round, counts := range [][]int64{{99}, {99, 98, 97}, c.left, c.left} {
+			arrived := time.Time{}.Add(time.Duration(round) * c.pause)
+			for _, left := range counts {
+				s.responses = append(s.responses, response{round: round + 1, arrived: arrived, levels: []level{{Limit: limit, left: left}}})
+			}
+		}
+		if got := s.provesOneBucket(); got != c.proven {
+			t.Errorf("%s: one bucket is proven: %t", name, got)
+		}
 	}
 }
 

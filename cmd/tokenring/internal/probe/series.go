@@ -116,7 +116,7 @@ func (s series) provesOneBucket() bool {
 	switch {
 	case s.isExhausted() || float64(needed) > s.possibleRefill():
 		return false
-	case s.countsDown(0), allowed >= enough && s.followsRate():
+	case s.countsDown(0), allowed >= enough && s.followsRate(), s.sharedAfterRefill() >= enough-1:
 		return true
 	case allowed >= enough && len(s.responses) > enough && needed+s.gaps() <= s.tolerance():
 		return true
@@ -132,6 +132,39 @@ func (s series) provesOneBucket() bool {
 	}
 	return proved
 }
+
+// sharedAfterRefill returns how many requests are shown to have shared a bucket that was full again when their round began.
+// Each such bucket gives its first request the highest count. If only one of the requests that began together got that count,
+// and the others count down from it, they followed it into the same bucket. Later rounds, which only Config.Exhaust sends, are
+// left out: among many, some would reach only one of several buckets by chance.
+func (s series) sharedAfterRefill() (shared int) {
+	const retestRound = 4
+	isFirst := func(r response) bool { return s.level(r).left == s.limit.Capacity-1 }
+	for round := 2; round <= retestRound; round++ {
+		all := s.inRounds(round, round)
+		together := s.part(all[:min(len(all), backlog)])
+		followsFirst := together.count(isFirst) == 1 && together.gaps() == 0 && together.neededRefill() <= 1
+		if followsFirst && s.refilledBefore(round) {
+			shared += together.count(response.isAllowed) - 1
+		}
+	}
+	return shared
+}
+
+// refilledBefore reports whether the emptiest bucket of the previous round has had the time to become full, at the lowest rate
+// that the headers allow.
+func (s series) refilledBefore(round int) bool {
+	before, after := s.part(s.inRounds(round-1, round-1)), s.inRounds(round, round)
+	if len(before.responses) == 0 || len(after) == 0 || s.limit.Window == 0 {
+		return false
+	}
+	pause := slices.MinFunc(after, byArrival).arrived.Sub(slices.MaxFunc(before.responses, byArrival).arrived)
+	refill := pause.Seconds() * float64(s.limit.Capacity) / float64(s.limit.Window)
+	fewest, _ := before.span()
+	return float64(fewest)+refill >= float64(s.limit.Capacity)
+}
+
+func byArrival(a, b response) int { return a.arrived.Compare(b.arrived) }
 
 // highestCost returns an upper bound on the tokens that one request costs. The cost matters because two buckets that share the
 // requests at cost 2 drain as fast as one bucket at cost 1.
@@ -158,7 +191,7 @@ func (s series) followsRate() bool {
 	tokens, at := float64(s.level(first).left), first.arrived
 	for round := first.round + 1; round <= last.round; round++ {
 		allowed := s.inRounds(round, round).where(response.isAllowed)
-		slices.SortFunc(allowed, func(a, b response) int { return a.arrived.Compare(b.arrived) })
+		slices.SortFunc(allowed, byArrival)
 		var got, want []float64
 		for _, r := range allowed {
 			tokens, at = min(tokens+rate*r.arrived.Sub(at).Seconds(), capacity)-1, r.arrived
