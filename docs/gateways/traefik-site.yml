@@ -13,11 +13,15 @@ http:
     #  entryPoints: [site]
     #  rule: PathRegexp(`^/(healthz|static(/\w[\w.-]*)+)$`)
     #  service: application
-    # Allows the checks of CORS preflight requests (OPTIONS) without counting them. The requests
-    # still pass all other middlewares of "site".
+    # A browser's CORS preflight is not counted, but still passes all other middlewares of "site". It has
+    # no credentials and no body. Add any other header that carries your credentials, here and in "limited".
     preflight:
       entryPoints: [tokenring]
-      rule: PathPrefix(`/v1/authorize/`) && Method(`OPTIONS`)
+      rule: >-
+        PathPrefix(`/v1/authorize/`) && Method(`OPTIONS`) &&
+        HeaderRegexp(`Origin`, `.`) && HeaderRegexp(`Access-Control-Request-Method`, `.`) &&
+        !HeaderRegexp(`Cookie`, `.`) && !HeaderRegexp(`Authorization`, `.`) &&
+        !HeaderRegexp(`X-Api-Key`, `.`) && !HeaderRegexp(`Content-Type`, `.`)
       priority: 1000001
       service: ping@internal
     # ForwardAuth supports one address and has a fixed 30 s timeout. It therefore calls this
@@ -26,7 +30,7 @@ http:
       entryPoints: [tokenring]
       rule: PathPrefix(`/v1/authorize/`)
       priority: 1000000 # your routers without entryPoints also listen here
-      middlewares: [bounded, no-answer, another-node]
+      middlewares: [bounded, check-headers, no-answer, another-node]
       service: tokenring
 
   middlewares:
@@ -37,9 +41,9 @@ http:
         preserveRequestMethod: true # for the router "preflight"
         # The entry point has removed the X-Forwarded-* headers of all but its trustedIPs: see traefik.yml.
         trustForwardHeader: true
-        # For limits with "identify: header:NAME". Traefik forwards every header if this list is
-        # empty, and clients could then choose their own plan.
-        authRequestHeaders: [X-Api-Key, Authorization]
+        # For limits with "identify: header:NAME", and the last four for the router "preflight". Traefik
+        # forwards every header if this list is empty, and clients could then choose their own plan.
+        authRequestHeaders: [X-Api-Key, Authorization, Origin, Access-Control-Request-Method, Cookie, Content-Type]
     # For limits with "plan_from: header:X-Plan": uncomment this, put "customer" before "limited" in
     # every router, and only then add X-Plan to authRequestHeaders. Traefik replaces the client's
     # X-Plan with the one from your authentication service, or removes it if there is none.
@@ -63,6 +67,9 @@ http:
         amount: 6000
         sourceCriterion:
           requestHost: true # the address in "limited", so all checks count together
+    check-headers:
+      headers:
+        customRequestHeaders: {Cookie: ""} # nodes reject requests with more than 16 KiB of headers
     another-node: # retries after a connection error, but not after a response timeout
       retry:
         attempts: 2

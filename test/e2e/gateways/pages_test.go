@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -33,6 +34,55 @@ func TestPagesOfOtherSites(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+const (
+	pageOrigin      = "Origin: https://shop.example"
+	requestedMethod = "Access-Control-Request-Method: PUT"
+)
+
+// inEachFile runs a test with each shipped file in front of siteApplication.
+func inEachFile(t *testing.T, node string, test func(t *testing.T, g *gateway)) {
+	for name, s := range map[string]site{
+		"nginx-site": {server: servers[0]}, "nginx-proxy": nginxProxy("", ""), "caddy": {server: servers[1]}, "haproxy": {server: servers[2]},
+	} {
+		t.Run(name, func(t *testing.T) { test(t, s.open(t, node, "default")) })
+	}
+}
+
+// Many applications serve OPTIONS like any other method.
+func TestOnlyPreflightsAreFree(t *testing.T) {
+	inEachFile(t, startDenyingNode(t), func(t *testing.T, g *gateway) {
+		expectOnlyPreflightsFree(t, g)
+		for header, body := range map[string]string{"Content-Length: 5": "order", "Transfer-Encoding: chunked": "5\r\norder\r\n0\r\n\r\n"} {
+			if status := g.send(t, rawRequest("OPTIONS /", pageOrigin, requestedMethod, header)+body); status < http.StatusBadRequest {
+				t.Errorf("a preflight with %q got %d", header, status)
+			}
+		}
+	})
+}
+
+// expectOnlyPreflightsFree needs a gateway whose limit denies everything.
+func expectOnlyPreflightsFree(t *testing.T, g *gateway) {
+	t.Helper()
+	preflight := []string{pageOrigin, requestedMethod}
+	with := func(header string) []string { return slices.Concat(preflight, []string{header}) }
+	for want, requests := range map[int][][]string{
+		200: {preflight, with("Content-Length: 0"), with("Access-Control-Request-Headers: authorization")},
+		429: {
+			nil, {pageOrigin}, {requestedMethod},
+			with("Cookie: session=ann"), with("Authorization: Bearer ann"), with("X-Api-Key: 0"), with("Content-Type: application/json"),
+		},
+	} {
+		for _, headers := range requests {
+			if status := g.send(t, rawRequest("OPTIONS /", headers...)); status != want {
+				t.Errorf("OPTIONS with %q got %d, want %d", headers, status, want)
+			}
+		}
+	}
+	if status := g.send(t, rawRequest("GET /", preflight...)); status != http.StatusTooManyRequests {
+		t.Errorf("GET with the headers of a preflight got %d", status)
 	}
 }
 

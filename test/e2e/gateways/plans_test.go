@@ -152,8 +152,9 @@ func TestAllowListsOfTraefikAndEnvoy(t *testing.T) {
 	if err := yaml.Unmarshal([]byte(uncommented), &traefik); err != nil {
 		t.Fatal(err)
 	}
-	if got := traefik.HTTP.Middlewares["limited"].ForwardAuth.Forwarded; !slices.Equal(got, []string{"X-Api-Key", "Authorization"}) {
-		t.Errorf("Traefik forwards %q, expected only the headers that identify clients", got)
+	want := []string{"X-Api-Key", "Authorization", "Origin", "Access-Control-Request-Method", "Cookie", "Content-Type"}
+	if got := traefik.HTTP.Middlewares["limited"].ForwardAuth.Forwarded; !slices.Equal(got, want) {
+		t.Errorf("Traefik forwards %q, expected only the headers that identify clients and preflights", got)
 	}
 	if got := traefik.HTTP.Middlewares["customer"].ForwardAuth.Replaced; !slices.Equal(got, []string{"X-Plan"}) {
 		t.Errorf("Traefik takes %q from the authentication service, expected X-Plan", got)

@@ -378,6 +378,15 @@ func TestSitesOfProxiesKeepTheirRules(t *testing.T) {
 	})
 }
 
+func TestTraefikFreesOnlyPreflights(t *testing.T) {
+	g := site{server: traefik}.open(t, startDenyingNode(t), "default")
+	g.awaitRoutes(t)
+	expectOnlyPreflightsFree(t, g)
+	if got := sendRaw(t, stranger, g.addr, "GET /", "Cookie: a="+strings.Repeat("b", 20_000)); got.Status != http.StatusTooManyRequests {
+		t.Errorf("a request with a large cookie got %d %v", got.Status, got.Header)
+	}
+}
+
 // expectFreePreflights expects that the gateway's CORS rules answer preflights uncounted, and let a page read a denial.
 func expectFreePreflights(t *testing.T, g *gateway, path string) {
 	origin := []string{"Origin", "https://shop.example"}
