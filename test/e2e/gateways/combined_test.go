@@ -109,6 +109,28 @@ func TestSitesNameTheirClients(t *testing.T) {
 	})
 }
 
+func TestApplicationKeepsItsRateLimitHeaders(t *testing.T) {
+	inEachFile(t, startNodes(t)[0], func(t *testing.T, g *gateway) {
+		got := sendRaw(t, stranger, g.addr, "GET /export")
+		for name, own := range ownLimitHeaders {
+			values, isList := strings.Join(got.Header.Values(name), ","), strings.HasPrefix(name, "RateLimit")
+			if isList && !(strings.Contains(values, own) && strings.Contains(values, `"default"`)) || !isList && values != own {
+				t.Errorf("the application sent %s: %s, and the client got %s", name, own, values)
+			}
+		}
+	})
+}
+
+func TestNoResetForABucketThatNeverRefills(t *testing.T) {
+	node := harness.Start(t, harness.Config{Nodes: 1, Limits: siteLimits, Flags: trustGateways}).Nodes()[0].HTTP
+	inEachFile(t, node, func(t *testing.T, g *gateway) {
+		got := sendRaw(t, stranger, g.addr, "GET /", "X-Api-Key: "+t.Name())
+		if got.Status != http.StatusOK || got.Header.Get("X-RateLimit-Remaining") != "0" || got.Header.Values("X-RateLimit-Reset") != nil {
+			t.Errorf("got %d %v", got.Status, got.Header)
+		}
+	})
+}
+
 func TestSkippedPaths(t *testing.T) {
 	node := startDenyingNode(t)
 	for i, line := range []string{`"~^\S+ /(healthz`, "not vars_regexp", "acl tokenring_skip"} {

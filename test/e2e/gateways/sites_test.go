@@ -76,6 +76,10 @@ const haproxySite = `
     http-request deny deny_status 413 if { req.hdr_val(content-length) gt 3000000 }
 `
 
+var ownLimitHeaders = map[string]string{
+	"X-RateLimit-Limit": "1", "X-RateLimit-Remaining": "0", "X-RateLimit-Reset": "77", "RateLimit": `"own";r=0`, "RateLimit-Policy": `"own";q=1`,
+}
+
 // siteApplication is also the sign-on service.
 func siteApplication(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("X-Client", cmp.Or(r.Header.Get("X-Forwarded-For"), "unknown"))
@@ -90,6 +94,11 @@ func siteApplication(w http.ResponseWriter, r *http.Request) {
 	case "/moved":
 		w.Header().Set("Set-Cookie", "a=b; Path=/")
 		http.Redirect(w, r, fmt.Sprint("http://", r.Context().Value(http.LocalAddrContextKey), "/new"), http.StatusFound)
+	case "/export": // has a limit of its own
+		for name, value := range ownLimitHeaders {
+			w.Header().Set(name, value)
+		}
+		w.WriteHeader(http.StatusTooManyRequests)
 	case "/download":
 		w.Header().Set("X-Accel-Redirect", "/sorry")
 	case "/events":
