@@ -57,6 +57,7 @@ http:
     #pages:
     #  headers:
     #    accessControlAllowOriginList: [https://shop.example]
+    #    accessControlAllowCredentials: true # only if those pages send cookies
     #    accessControlAllowMethods: [GET, POST, PUT, DELETE]
     #    accessControlAllowHeaders: [Content-Type]
     #    accessControlExposeHeaders: [Retry-After, RateLimit, RateLimit-Policy]
@@ -70,6 +71,7 @@ http:
     check-headers:
       headers:
         customRequestHeaders: {Cookie: ""} # nodes reject requests with more than 16 KiB of headers
+        customResponseHeaders: {Vary: "*"} # reaches clients only with a denial, which a cache could otherwise serve to all
     another-node: # retries after a connection error, but not after a response timeout
       retry:
         attempts: 2

@@ -61,6 +61,16 @@ func TestHAProxyKeepsDenialsOutOfCaches(t *testing.T) {
 	}
 }
 
+func TestNginxProxyKeepsDenialsOutOfCaches(t *testing.T) {
+	node := harness.Start(t, harness.Config{Nodes: 1, Limits: siteLimits, Flags: trustGateways}).Nodes()[0].HTTP
+	g := nginxProxy("", "proxy_cache pages; proxy_cache_valid any 1h; proxy_ignore_headers X-Accel-Expires;").open(t, node, "default")
+	for _, v := range []visit{{from: stranger, path: "/a", status: 200}, {from: stranger, path: "/b", status: 429}, {from: office, path: "/b", status: 200}} {
+		if got := sendRaw(t, v.from, g.addr, "GET "+v.path); got.Status != v.status {
+			t.Errorf("%+v got %d", v, got.Status)
+		}
+	}
+}
+
 // Most tests run only nginx-site.conf, so the other file has to call the nodes with the same lines.
 func TestNginxFilesCheckAlike(t *testing.T) {
 	site, proxy := readDoc(t, "gateways/nginx-site.conf"), readDoc(t, "gateways/nginx-proxy.conf")

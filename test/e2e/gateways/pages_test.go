@@ -32,8 +32,27 @@ func TestPagesOfOtherSites(t *testing.T) {
 				if got.Status != want || got.Header.Get("Access-Control-Allow-Origin") != origin || strings.Contains(exposed, "Retry-After") != (origin != "") {
 					t.Errorf("request %d got %d %v, want %d that %q may read", n+1, got.Status, got.Header, want, origin)
 				}
+				for name, value := range map[string]string{"Access-Control-Allow-Credentials": "true", "Vary": "*"} {
+					if (got.Header.Get(name) == value) != (n >= burst) {
+						t.Errorf("request %d got %d with %s %q", n+1, got.Status, name, got.Header.Get(name))
+					}
+				}
 			}
 		})
+	}
+}
+
+// Any origin may read a denial, also with cookies. An error page from the application could have the visitor's data.
+func TestNginxSharesNoPageOfTheApplication(t *testing.T) {
+	node := startDenyingNode(t)
+	for page, shared := range map[string]bool{"return 200 sorry;": true, "proxy_pass http://APPLICATION;": false} {
+		s := nginxPasted("", "error_page 429 /busy; location = /busy { "+page+" }", "", nil)
+		got := sendRaw(t, stranger, s.open(t, node, "default").addr, "GET /", pageOrigin)
+		for _, name := range []string{"Access-Control-Allow-Origin", "Access-Control-Allow-Credentials"} {
+			if got.Status != http.StatusTooManyRequests || (got.Header.Get(name) != "") != shared {
+				t.Errorf("the page of %q got %d with %s %q", page, got.Status, name, got.Header.Get(name))
+			}
+		}
 	}
 }
 
@@ -111,7 +130,7 @@ func TestFilesOfNginx(t *testing.T) {
 	}
 	g := s.start(t, startNodes(t), s.patient, map[string]string{
 		"proxy_pass http://127.0.0.1:3000;": "root " + site + "; auth_basic $closed; auth_basic_user_file " + site + "/users;",
-		"map $tokenring $tokenring_origin":  "map $uri $closed { default off; ~^/closed closed; }\nmap $tokenring $tokenring_origin",
+		"upstream tokenring":                "map $uri $closed { default off; ~^/closed closed; }\nupstream tokenring",
 	})
 	c := newClient(t, "127.0.22.1")
 	for n, want := range []struct {

@@ -382,7 +382,7 @@ func TestTraefikFreesOnlyPreflights(t *testing.T) {
 	g := site{server: traefik}.open(t, startDenyingNode(t), "default")
 	g.awaitRoutes(t)
 	expectOnlyPreflightsFree(t, g)
-	if got := sendRaw(t, stranger, g.addr, "GET /", "Cookie: a="+strings.Repeat("b", 20_000)); got.Status != http.StatusTooManyRequests {
+	if got := sendRaw(t, stranger, g.addr, "GET /", "Cookie: a="+strings.Repeat("b", 20_000)); got.Status != http.StatusTooManyRequests || got.Header.Get("Vary") != "*" {
 		t.Errorf("a request with a large cookie got %d %v", got.Status, got.Header)
 	}
 }
