@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 )
@@ -118,6 +119,9 @@ func (l *lab) node(ctx context.Context, s *system, cluster string, first, i int,
 		"serve", "--id", id, "--cluster", cluster, "--limits", limits, "--drain", "0s", "--max-keys", "4000000",
 		"--forward-timeout", "1s", // a moment in which the machine stands still must not degrade what is measured
 		"--http", at(0), "--grpc", at(1), "--admin", at(2), "--gossip", at(3), "--peer", at(4),
+	}
+	if slices.Contains(flags, "--to") {
+		args[0] = "proxy"
 	}
 	if i > 0 {
 		args = append(args, "--join", fmt.Sprintf("127.0.0.1:%d", first+3))

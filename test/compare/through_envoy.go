@@ -2,15 +2,12 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
-
-	"github.com/valyala/fasthttp"
 
 	"github.com/tokenring/tokenring/transport/loadgen"
 )
@@ -46,7 +43,7 @@ func (r *run) envoySites(ctx context.Context, ours, theirs *system, keys []strin
 			return err
 		}
 		defer envoy.stop()
-		c.of = append(c.of, contestant{site.name, site.service, openSite(addr, len(site.keys) > 0), loadgen.KeysOf(users(envoyUsers))})
+		c.of = append(c.of, contestant{site.name, site.service, openSite(len(site.keys) > 0, addr), loadgen.KeysOf(users(envoyUsers))})
 	}
 	capacity, err := r.contest(ctx, c)
 	if err != nil {
@@ -96,7 +93,7 @@ func (l *lab) envoy(ctx context.Context, services, keys []string) (p *process, a
 		endpoints = append(endpoints, fmt.Sprintf(endpoint, host, port))
 	}
 	for _, key := range keys {
-		actions = append(actions, "{actions: [{request_headers: {header_name: x-key, descriptor_key: "+key+"}}]}")
+		actions = append(actions, "{actions: [{request_headers: {header_name: x-api-key, descriptor_key: "+key+"}}]}")
 	}
 	port := l.ports(2)
 	text := strings.NewReplacer(
@@ -122,30 +119,3 @@ func (l *lab) envoy(ctx context.Context, services, keys []string) (p *process, a
 	return p, addr, nil
 }
 
-func openSite(addr string, checked bool) func(int) (loadgen.Asker, error) {
-	return func(int) (loadgen.Asker, error) {
-		v := &visitor{client: fasthttp.HostClient{Addr: addr, MaxConns: 1}, checked: checked}
-		v.request.SetRequestURI("http://" + addr)
-		return v, nil
-	}
-}
-
-// A visitor sends requests to a site behind Envoy.
-type visitor struct {
-	client   fasthttp.HostClient
-	request  fasthttp.Request
-	response fasthttp.Response
-	checked  bool // each response must have a verdict
-}
-
-func (v *visitor) Ask(_ context.Context, keys []string, t *loadgen.Tally) error {
-	v.request.Header.Set("X-Key", keys[0])
-	if err := v.client.Do(&v.request, &v.response); err != nil {
-		return fmt.Errorf("call Envoy: %w", err)
-	}
-	if v.checked && len(v.response.Header.Peek("X-RateLimit-Limit")) == 0 {
-		return errors.New("a request has passed Envoy without a verdict")
-	}
-	t.Count(v.response.StatusCode() == fasthttp.StatusOK, false)
-	return nil
-}

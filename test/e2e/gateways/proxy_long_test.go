@@ -33,16 +33,19 @@ func startGuidedSite(t *testing.T, s server, snippet string) *guidedSite {
 		Nodes: 2, Data: true, Flags: []string{"--trusted-proxies", "127.0.0.1", "--limit", "web,monthly"},
 		Limits: `limits: [{name: web, rate: 1000000/s}, {name: monthly, quota: 1000000/876000h, keep_usage: 62d, identify: "header:X-Api-Key"}]`,
 	})}
+	first := harness.FreePorts(t, 2)
+	snippet = strings.NewReplacer("10.0.0.", "127.0.4.", "8077", fmt.Sprint(first), "3000", fmt.Sprint(first+1)).Replace(snippet)
 	for i, n := range site.cluster.Nodes() {
-		app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			site.served.Add(1)
-			fmt.Fprint(w, r.Header.Get("X-Forwarded-For"))
-		}))
+		l, err := net.Listen("tcp", fmt.Sprintf("127.0.4.%d:%d", i+1, first+1))
+		if err != nil {
+			t.Fatal(err)
+		}
+		app := &httptest.Server{Listener: l, Config: &http.Server{Handler: site}}
+		app.Start()
 		t.Cleanup(app.Close)
 		site.apps = append(site.apps, app)
-		n.From = harness.FreeAddr(t)
+		n.From = fmt.Sprintf("127.0.4.%d:%d", i+1, first)
 		n.Start("--to", app.URL)
-		snippet = replaced(t, snippet, fmt.Sprintf("10.0.0.%d:8077", i+1), n.From)
 	}
 	site.cluster.WaitSettled(true)
 
@@ -57,11 +60,18 @@ func startGuidedSite(t *testing.T, s server, snippet string) *guidedSite {
 	case "caddy":
 		writeFile(t, dir, s.files[0], "{\n\tadmin off\n}\n"+snippet)
 	case "haproxy":
-		writeFile(t, dir, s.files[0], "defaults\n mode http\n timeout client 30s\n timeout connect 5s\n timeout server 30s\n"+snippet)
+		writeFile(t, dir, s.files[0], "defaults\n mode http\n log stderr format raw local0\n option httplog\n option dontlog-normal\n timeout client 30s\n timeout connect 5s\n timeout server 30s\n"+snippet)
 	}
 	run(t, dir, s.path(), append(slices.Clone(s.args), filepath.Join(dir, s.files[0])))
 	waitListening(t, s.program, site.addr)
 	return site
+}
+
+func (site *guidedSite) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Path != "/healthz" {
+		site.served.Add(1)
+	}
+	w.Header()["X-Client"] = r.Header["X-Forwarded-For"]
 }
 
 func (site *guidedSite) expectInvoice(t *testing.T) {
@@ -110,8 +120,8 @@ func TestProxyBehindAGateway(t *testing.T) {
 		t.Run(s.program, func(t *testing.T) {
 			site := startGuidedSite(t, s, snippets[i])
 			const visitor, key = "127.0.3.3", "X-Api-Key: acme"
-			if got := sendRaw(t, visitor, site.addr, "GET /", key, "X-Forwarded-For: 192.0.2.66"); string(got.Body) != visitor {
-				t.Errorf("the application sees the client %q, expected %s", got.Body, visitor)
+			if got := sendRaw(t, visitor, site.addr, "GET /", key, "X-Forwarded-For: 192.0.2.66").Header.Get("X-Client"); got != visitor {
+				t.Errorf("the application sees the client %q, expected %s", got, visitor)
 			}
 
 			stop := site.post(t)
@@ -129,15 +139,19 @@ func TestProxyBehindAGateway(t *testing.T) {
 			site.expectInvoice(t)
 
 			site.apps[0].Close()
-			mayFail := map[string]int{"caddy": 10}[s.program] // it repeats no request, but avoids the server afterwards
-			for range 100 {
-				if sendRaw(t, visitor, site.addr, "GET /", key).Status != 200 {
-					mayFail--
+			inARow := 0
+			wait.For(t, harness.Slow, "50 requests in a row to succeed", func() bool {
+				for ; inARow < 50; inARow++ {
+					if status := sendRaw(t, visitor, site.addr, "GET /", key).Status; status != 200 {
+						if s.program != "caddy" { // it repeats no request after a status, so it needs a health check first
+							t.Fatalf("status %d while one application is dead", status)
+						}
+						inARow = 0
+						return false
+					}
 				}
-			}
-			if mayFail < 0 {
-				t.Errorf("%d requests too many have failed while one application is dead", -mayFail)
-			}
+				return true
+			})
 			site.expectInvoice(t)
 		})
 	}

@@ -228,7 +228,10 @@ func TestEachPortHasItsApplicationAndLimits(t *testing.T) {
 }
 
 func TestProbeAndDoctorUnderstandTheProxy(t *testing.T) {
-	n := proxy(t, "", application(t, hello), "--rate", "100/h", "--trusted-proxies", "127.0.0.1")
+	n := harness.New(t, harness.Config{Nodes: 1}).Nodes()[0]
+	n.From = harness.FreeAddr(t)
+	n.Start("--to", application(t, hello), "--rate", "100/h", "--trusted-proxies", ",")
+	wait.For(t, harness.Slow, "the proxy to be ready", n.Ready)
 	run := func(args ...string) (string, error) {
 		out, err := exec.Command(harness.Binary(t), args...).CombinedOutput()
 		return string(out), err

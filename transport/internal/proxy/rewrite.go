@@ -34,7 +34,7 @@ func (v *visit) rewrite(r *httputil.ProxyRequest) {
 		out.URL.Opaque = path
 	}
 	if out.Body != nil && in.ProtoMajor == 1 {
-		out.Body = upload{out.Body, v.conn}
+		out.Body = &upload{ReadCloser: out.Body, conn: v.conn}
 	}
 	if carriesRequests(out.Header.Get("Upgrade")) {
 		out.Header.Del("Upgrade")
@@ -119,12 +119,18 @@ var errUpload = errors.New("read the visitor's request")
 // An upload is the body of an HTTP/1 request.
 type upload struct {
 	io.ReadCloser
-	conn *visitorConn
+	conn  *visitorConn
+	ended bool
 }
 
-func (u upload) Read(into []byte) (int, error) {
+func (u *upload) Read(into []byte) (int, error) {
+	// The transport reads once more after the end. A fast response has closed the body by then, and an error would cut that response off.
+	if u.ended {
+		return 0, io.EOF
+	}
 	n, err := u.ReadCloser.Read(into)
 	if err == io.EOF {
+		u.ended = true
 		u.conn.advance(inBody, complete)
 	} else if err != nil {
 		err = fmt.Errorf("%w: %w", errUpload, err)

@@ -139,7 +139,7 @@ func TestCommandsOfTheProxyGuide(t *testing.T) {
 		}
 		ports += len(s.sites)
 	}
-	if ports != 6 {
-		t.Errorf("the commands have %d ports, expected 6", ports)
+	if ports != 7 {
+		t.Errorf("the commands have %d ports, expected 7", ports)
 	}
 }

@@ -150,7 +150,7 @@ func (s *site) setOrigins(v string) error {
 		if origin != "*" {
 			origin = strings.TrimSuffix(origin, "/")
 			u, err := url.Parse(origin)
-			if err != nil || origin != u.Scheme+"://"+u.Host || !input.ValidHost(u.Hostname()) {
+			if err != nil || origin != u.Scheme+"://"+u.Host || u.Host == "" || strings.Contains(origin, "*") {
 				return fmt.Errorf("%q is not an origin: expected a scheme and a host without a path or a wildcard, such as https://shop.example, or *", origin)
 			}
 			origin = strings.TrimSuffix(origin, ":"+defaultPorts[u.Scheme])
