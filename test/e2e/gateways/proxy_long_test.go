@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -60,7 +61,7 @@ func startGuidedSite(t *testing.T, s server, snippet string) *guidedSite {
 	case "caddy":
 		writeFile(t, dir, s.files[0], "{\n\tadmin off\n}\n"+snippet)
 	case "haproxy":
-		writeFile(t, dir, s.files[0], "defaults\n mode http\n log stderr format raw local0\n option httplog\n option dontlog-normal\n timeout client 30s\n timeout connect 5s\n timeout server 30s\n"+snippet)
+		writeFile(t, dir, s.files[0], "defaults\n mode http\n timeout client 30s\n timeout connect 5s\n timeout server 30s\n"+snippet)
 	}
 	run(t, dir, s.path(), append(slices.Clone(s.args), filepath.Join(dir, s.files[0])))
 	waitListening(t, s.program, site.addr)
@@ -84,7 +85,7 @@ func (site *guidedSite) expectInvoice(t *testing.T) {
 }
 
 // post sends requests that no gateway may repeat, until stop is called.
-func (site *guidedSite) post(t *testing.T) (stop func()) {
+func (site *guidedSite) post(t *testing.T, body string) (stop func()) {
 	var stopped atomic.Bool
 	var visitors sync.WaitGroup
 	for range 4 {
@@ -92,7 +93,7 @@ func (site *guidedSite) post(t *testing.T) (stop func()) {
 			client := &http.Client{Transport: &http.Transport{}, Timeout: harness.Slow}
 			defer client.CloseIdleConnections()
 			for sent := 0; sent < 100_000 && !stopped.Load(); sent++ {
-				r, _ := http.NewRequest("POST", "http://"+site.addr, strings.NewReader("order"))
+				r, _ := http.NewRequest("POST", "http://"+site.addr, strings.NewReader(body))
 				r.Header.Set("X-Api-Key", "acme")
 				res, err := client.Do(r)
 				if err != nil {
@@ -124,7 +125,11 @@ func TestProxyBehindAGateway(t *testing.T) {
 				t.Errorf("the application sees the client %q, expected %s", got, visitor)
 			}
 
-			stop := site.post(t)
+			body := "order"
+			if version, _ := exec.Command(s.path(), "version").Output(); s.program == "caddy" && strings.Contains(string(version), "2.6.") {
+				body = "" // it closes the body when a connection is refused, and so cannot repeat the request
+			}
+			stop := site.post(t, body)
 			defer stop()
 			for i, n := range site.cluster.Nodes() {
 				n.Leave()

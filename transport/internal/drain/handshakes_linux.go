@@ -17,7 +17,7 @@ var dropSYN = []unix.SockFilter{
 
 // StopHandshakes lets a TCP listener begin no more connections, so that its queue can be emptied before it is closed.
 // Closing resets the connections in that queue, and a balancer cannot repeat a POST that it has sent on one. An ignored
-// handshake is instead repeated after a second, and then refused. Where the filter is not supported, nothing happens.
+// handshake is instead repeated after a second, and then refused. With Multipath TCP, which is Go's default, nothing happens.
 func StopHandshakes(l net.Listener) {
 	socket, ok := l.(syscall.Conn)
 	if !ok {

@@ -9,7 +9,9 @@ import (
 )
 
 func TestStopHandshakesKeepsTheQueue(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	var plain net.ListenConfig
+	plain.SetMultipathTCP(false)
+	l, err := plain.Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}

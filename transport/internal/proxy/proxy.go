@@ -48,7 +48,8 @@ const (
 
 // A Site is a port on which a node stands in front of an application.
 type Site struct {
-	// Listener accepts the connections of visitors, or of the gateway in front. It is required.
+	// Listener accepts the connections of visitors, or of the gateway in front. It is required. Turn Multipath TCP
+	// off for it, or a shutdown may reset connections that have just been opened.
 	Listener net.Listener
 	// To is the application: http://host:port, https://host:port or unix:/path. It is required.
 	To *url.URL

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -250,9 +251,11 @@ func (s *Settings) refuseLoops(values) error {
 
 // listenForVisitors opens the ports of the proxy. If it returns an error, none is open.
 func (s *Settings) listenForVisitors(c *embedded.Config) error {
+	var plain net.ListenConfig
+	plain.SetMultipathTCP(false) // such a socket takes no filter, with which the proxy closes its port without a reset
 	for _, site := range s.sites {
 		var err error
-		site.Listener, err = net.Listen("tcp", site.from)
+		site.Listener, err = plain.Listen(context.Background(), "tcp", site.from)
 		if err != nil {
 			for _, opened := range c.Proxies {
 				_ = opened.Listener.Close() // nothing has used it yet
