@@ -12,8 +12,9 @@ import (
 	"github.com/tokenring/tokenring/transport/loadgen"
 )
 
-// envoySiteRate is the requests per second at which latency is measured. Envoy, the callers and the servers share the cores, and all keep up with it.
-const envoySiteRate = 1000
+// envoySiteLoad is the share of the slower system's throughput at which latency is measured. Envoy, the callers and the servers
+// share the cores, and a request costs twice the CPU time at a low rate. So at half the throughput, a p99 only shows a queue.
+const envoySiteLoad = 0.25
 
 // throughEnvoy is F29: what a check adds to a request through a real Envoy, beside the reference server with Redis.
 func (r *run) throughEnvoy(ctx context.Context) error {
@@ -49,7 +50,7 @@ func (r *run) envoySites(ctx context.Context, ours, theirs *system, keys []strin
 	if err != nil {
 		return err
 	}
-	c.offered = envoySiteRate
+	c.offered = envoySiteLoad * min(capacity.median("tokenring", rate), capacity.median("reference", rate))
 	s, err := r.contest(ctx, c)
 	if err != nil {
 		return err
@@ -61,7 +62,7 @@ func (r *run) envoySites(ctx context.Context, ours, theirs *system, keys []strin
 		r.note("F29", c.name+", "+k.name+": requests per second", capacity.median(k.name, rate))
 	}
 	for _, k := range c.of[:2] {
-		r.note("F29", fmt.Sprintf("at %d per second, %s: added p50, ms", envoySiteRate, k.name), added(k.name, p50)/1e6)
+		r.note("F29", fmt.Sprintf("at %.0f per second, %s: added p50, ms", c.offered, k.name), added(k.name, p50)/1e6)
 		r.note("F29", "the same: added p99, ms", added(k.name, p99)/1e6)
 	}
 	r.atMost("F29", c.name+": added p99 to the reference server", added("tokenring", p99)/added("reference", p99), 0.7)
