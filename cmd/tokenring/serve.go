@@ -49,8 +49,8 @@ proxies on a site's hosts form a cluster, and share their limits.
 
 For several ports, list them under "proxies" in the --config file.`,
 		Example: `  tokenring proxy --to http://127.0.0.1:3000 --rate 100/m
-  tokenring proxy --to http://127.0.0.1:3000 --from :8000 \
-    --limits limits.yaml --limit web,monthly --join 10.0.0.1:7946`,
+  tokenring proxy --to unix:/run/app.sock --limits limits.yaml --limit web
+  tokenring proxy --config proxy.yaml --join 10.0.0.1:7946,10.0.0.2:7946`,
 	})
 }
 
