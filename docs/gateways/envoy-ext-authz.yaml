@@ -36,7 +36,7 @@ static_resources:
               allowed_headers: {patterns: [{exact: x-api-key}]}
               http_service:
                 server_uri: {uri: "http://tokenring:8080", cluster: tokenring, timeout: 0.25s}
-                path_prefix: /v1/authorize/default/     # the limit; Envoy appends the client's path, which the node ignores
+                path_prefix: /v1/authorize/default/     # the limit name; Envoy appends the client's path, which the node ignores
                 authorization_request:
                   # Only the address that Envoy has determined, never one that the client supplied.
                   headers_to_add: [{key: x-forwarded-for, value: "%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%"}]

@@ -110,9 +110,6 @@ func (p *Ports) limitConns(
 const acceptDelay = time.Second
 
 // clientListener wraps the listener of a port for clients, or returns nil if l is nil.
-//
-// With Config.ProxyProtocol, a trusted proxy may begin a connection with a PROXY header that names its client. The
-// header is optional, since health checks often omit it. It is not parsed for any other peer, or without that setting.
 func (n *Node) clientListener(l net.Listener, port handshake.Port, resolver *identity.Resolver) net.Listener {
 	if l == nil {
 		return nil
@@ -121,13 +118,22 @@ func (n *Node) clientListener(l net.Listener, port handshake.Port, resolver *ide
 	// include bans, are still being fetched from the cluster: without them, the node would allow banned keys.
 	l = health.DelayAccept(l, n.members.AwaitsShared, max(acceptDelay, n.config.ForwardTimeout))
 
-	onFirstBytes := warnAboutProxyHeader(n.config.ProxyProtocol, resolver, n.log)
 	if !n.config.ProxyProtocol {
-		port.OnFirst = onFirstBytes
+		port.OnFirst = warnAboutProxyHeader(false, resolver, n.log)
 		return n.activity.handshakes.Listen(l, port)
 	}
-	proxied := &proxyproto.Listener{
-		Listener: handshake.Sniff(l, onFirstBytes),
+	return n.activity.handshakes.Listen(n.withProxyProtocol(l, resolver), port) // outermost, because the TLS handshake follows the PROXY header
+}
+
+// withProxyProtocol lets a trusted proxy begin a connection with a PROXY header that names its client, if Config.ProxyProtocol
+// is set. The header is optional, since health checks often omit it. It is not parsed for any other peer.
+func (n *Node) withProxyProtocol(l net.Listener, resolver *identity.Resolver) net.Listener {
+	l = handshake.Sniff(l, warnAboutProxyHeader(n.config.ProxyProtocol, resolver, n.log))
+	if !n.config.ProxyProtocol {
+		return l
+	}
+	return &proxyproto.Listener{
+		Listener: l,
 		ConnPolicy: func(o proxyproto.ConnPolicyOptions) (proxyproto.Policy, error) {
 			if resolver.IsProxy(identity.Peer(o.Upstream)) {
 				return proxyproto.USE, nil
@@ -135,7 +141,6 @@ func (n *Node) clientListener(l net.Listener, port handshake.Port, resolver *ide
 			return proxyproto.SKIP, nil
 		},
 	}
-	return n.activity.handshakes.Listen(proxied, port) // outermost, because the TLS handshake follows the PROXY header
 }
 
 // warnAboutProxyHeader returns a function that inspects the first bytes of a connection. If they are a PROXY header that

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/tokenring/tokenring/node/limits"
+	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/transport/connlimit"
 	"github.com/tokenring/tokenring/transport/embedded/internal/health"
 	"github.com/tokenring/tokenring/transport/internal/admission"
-	"github.com/tokenring/tokenring/transport/internal/handshake"
 	"github.com/tokenring/tokenring/transport/internal/nonblock"
 	"github.com/tokenring/tokenring/transport/internal/proxy"
 	"github.com/tokenring/tokenring/transport/internal/tracing"
@@ -22,7 +22,7 @@ import (
 type Proxy = proxy.Site
 
 const (
-	// proxyAcceptDelay is the longest time for which the first visitors wait until the node is ready. A gateway without
+	// proxyAcceptDelay is the longest time for which the first visitors wait until the node has joined. A gateway without
 	// health checks sends them as soon as the port is open, and a node that is still joining could not count them.
 	proxyAcceptDelay = 5 * time.Second
 	// bytesPerRequest is about the memory of a request that runs through the proxy.
@@ -59,11 +59,12 @@ func (n *Node) newProxy(deps serverDeps) *proxy.Server {
 	if c.MaxMemory > 0 {
 		maxRequests = int(min(int64(maxRequests), c.MaxMemory/4/bytesPerRequest))
 	}
+	isJoining := func() bool { return n.members.State() == members.Joining || n.members.AwaitsShared() }
 	return proxy.New(proxy.Config{
 		Sites: c.Proxies,
 		Wrap: func(l net.Listener) net.Listener {
-			l = health.DelayAccept(conns.Listen(nonblock.Listen(l)), func() bool { return n.Ready() != "" }, proxyAcceptDelay)
-			return n.clientListener(l, handshake.Port{Name: "proxy"}, deps.identity)
+			l = health.DelayAccept(conns.Listen(nonblock.Listen(l)), isJoining, proxyAcceptDelay)
+			return n.withProxyProtocol(l, deps.identity) // not monitored: visitors and scanners that try TLS are no fault
 		},
 		Config: admission.Config{
 			Limiter:       n.core,

@@ -32,7 +32,7 @@ func startGuidedSite(t *testing.T, s server, snippet string) *guidedSite {
 	s.need(t)
 	site := &guidedSite{addr: harness.FreeAddr(t), cluster: harness.New(t, harness.Config{
 		Nodes: 2, Data: true, Flags: []string{"--trusted-proxies", "127.0.0.1", "--limit", "web,monthly"},
-		Limits: `limits: [{name: web, rate: 1000000/s}, {name: monthly, quota: 1000000/876000h, keep_usage: 62d, identify: "header:X-Api-Key"}]`,
+		Limits: `limits: [{name: web, rate: 1000000/s}, {name: monthly, quota: 1000000/876000h, keep_usage: 35d, identify: "header:X-Api-Key"}]`,
 	})}
 	first := harness.FreePorts(t, 2)
 	snippet = strings.NewReplacer("10.0.0.", "127.0.4.", "8077", fmt.Sprint(first), "3000", fmt.Sprint(first+1)).Replace(snippet)

@@ -67,6 +67,12 @@ func TestSideThatDoesNotReadIsCutOff(t *testing.T) {
 	v.expect(504)
 }
 
+func TestDenialReachesAVisitorWhoSendsFirst(t *testing.T) {
+	n := proxy(t, "limits: [{name: default, rate: 0, burst: 0}]", application(t, hello))
+	const size = 12 << 20 // more than the sockets' buffers
+	visit(t, n, "PUT /", fmt.Sprint("Content-Length: ", size)).write(string(make([]byte, size))).expect(429)
+}
+
 func TestRunningRequestsAreBounded(t *testing.T) {
 	n := proxy(t, billed, application(t, streams), "--max-conns", "80") // 20 requests, and 2 for each client
 	from := func(client int) string { return fmt.Sprint("X-Forwarded-For: 192.0.2.", client) }

@@ -201,11 +201,18 @@ func TestDenialIsReadableAndNotStored(t *testing.T) {
 func TestUndefinedLimitFollowsTheFailurePolicy(t *testing.T) {
 	for policy, status := range map[string]int{"allow": 200, "deny": 503} {
 		n := proxy(t, "", application(t, hello), "--limit", "web", "--on-failure", policy)
-		visit(t, n, "GET /").expect(status, "X-RateLimit-Degraded", "true")
 		n.WaitLogged(`level=WARN.*--limit.*web`)
+		visit(t, n, "GET /").expect(status, "X-RateLimit-Degraded", "true")
 		n.Command("limits", "set", "web", "--rate", "7/m")
 		visit(t, n, "GET /").expect(200, "X-RateLimit-Limit", "7")
 	}
+}
+
+func TestUndefinedLimitLeavesTheOthersInForce(t *testing.T) {
+	n := proxy(t, "limits: [{name: web, rate: 2/24h}]", application(t, hello), "--limit", "typo,web,monthyl")
+	visit(t, n, "GET /").expect(200, "X-RateLimit-Degraded", "true", "X-RateLimit-Remaining", "1")
+	visit(t, n, "GET /").expect(200)
+	visit(t, n, "GET /").expect(429)
 }
 
 func TestEachPortHasItsApplicationAndLimits(t *testing.T) {

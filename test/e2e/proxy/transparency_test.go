@@ -112,6 +112,21 @@ func TestApplicationRespondsDuringAnUpload(t *testing.T) {
 	}
 }
 
+func TestEarlyHintsGoOnlyToClientsThatKnowThem(t *testing.T) {
+	n := proxy(t, billed, application(t, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(103) }))
+	v := visit(t, n, "GET /")
+	v.expect(103)
+	v.expect(200, "X-RateLimit-Limit", "1000000")
+	connect(t, stranger, n.From).write("GET / HTTP/1.0\r\n\r\n").expect(200)
+}
+
+func TestProxyProtocolNamesTheClient(t *testing.T) {
+	app, requests := recorder(t)
+	n := proxy(t, billed, app, "--proxy-protocol")
+	connect(t, "127.0.0.1", n.From).write("PROXY TCP4 203.0.113.5 192.0.2.1 4711 80\r\n").send("GET /", "X-Forwarded-For: 192.0.2.66").expect(200)
+	expectHeaders(t, (<-requests).Header, "X-Forwarded-For", "203.0.113.5")
+}
+
 func TestUnixSocket(t *testing.T) {
 	dir, err := os.MkdirTemp("", "app") // t.TempDir may be too long for a socket
 	if err != nil {

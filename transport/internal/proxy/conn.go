@@ -9,6 +9,8 @@ import (
 	"os"
 	"sync"
 	"time"
+
+	"github.com/tokenring/tokenring/transport/sockets"
 )
 
 // This file bounds how long either side may stall. The timeouts of net/http apply to a whole request or response, so they
@@ -41,7 +43,7 @@ const (
 	inHeaders              // the rest of its headers
 	inBody                 // the rest of its body
 	complete               // nothing
-	stalled                // nothing, since the body has timed out
+	stalled                // nothing, since the body has timed out or is discarded
 )
 
 // A visitorConn is the connection of a visitor, or of the gateway in front.
@@ -72,6 +74,18 @@ func (c *visitorConn) Read(into []byte) (int, error) {
 		}
 	}
 	return n, err
+}
+
+// Close lingers in the background if an upload is still arriving, so that a visitor who reads only after sending gets the denial.
+func (c *visitorConn) Close() error {
+	if !c.advance(inBody, stalled) {
+		return c.Conn.Close()
+	}
+	go func() {
+		sockets.Linger(c.Conn)
+		_ = c.Conn.Close()
+	}()
+	return nil
 }
 
 // advance changes the phase if it is from, and reports whether it was.

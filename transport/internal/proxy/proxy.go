@@ -75,7 +75,7 @@ type Config struct {
 	Reserves func(limit string) bool
 	// Refund undoes an allowed check: see node.Node.Refund.
 	Refund func(ctx context.Context, checks []node.Check, answers []node.Answer)
-	// FailClosed refuses the requests of a limit that is not defined. Otherwise they pass.
+	// FailClosed refuses the requests of a limit that is not defined. Otherwise only their other limits apply.
 	FailClosed bool
 	// MaxRequests bounds the running requests. Each site gets an equal share, so that a hanging application leaves the others theirs.
 	MaxRequests int

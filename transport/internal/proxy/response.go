@@ -89,6 +89,9 @@ func (v *visit) letPageRead(h http.Header) {
 // addLimitHeaders sets the rate limit headers of the response, and merges those of the application, which has the inner
 // limits. Its lists come first. Its figures stay as a set, since they describe one limit together.
 func (v *visit) addLimitHeaders(inner http.Header) {
+	if v.lacksLimit {
+		v.w.Header()["X-RateLimit-Degraded"] = []string{"true"}
+	}
 	if v.verdict.Answer == nil {
 		return
 	}

@@ -33,10 +33,11 @@ type visit struct {
 	client    netip.Addr
 	preflight bool
 
-	call    gateway.Call
-	verdict request.Response // without an Answer if there was no check
-	counted bool             // the check has allowed the request, and was not refunded
-	reached atomic.Bool      // the application may have received the request
+	call       gateway.Call
+	verdict    request.Response // without an Answer if there was no check
+	lacksLimit bool             // a limit is not defined, and was left out
+	counted    bool             // the check has allowed the request, and was not refunded
+	reached    atomic.Bool      // the application may have received the request
 
 	release   func()      // frees the slots of concurrency limits, and may be called again; nil if there are none
 	stopWatch func() bool // undoes endAtShutdown; may be nil
@@ -102,14 +103,22 @@ var longestWait = bucket.LongestWait.Milliseconds()
 
 // check reports whether the request may pass. If not, it has responded.
 func (v *visit) check() bool {
-	err := v.decide()
-	if _, undefined := errors.AsType[*node.UnknownLimitError](err); undefined {
-		v.limitProblems.Warn("a limit of the proxy is not defined, so --on-failure decides its requests: define it, or correct --limit", "error", err)
-		v.verdict = request.Response{Answer: &node.Answer{Degraded: true, Decision: bucket.Decision{Allowed: true}}}
+	names := v.Limits
+	err := v.decide(names)
+	// An undefined limit fails the whole check, which then takes nothing. The other limits must still apply.
+	for undefined := undefinedIn(err); slices.Contains(names, undefined); undefined = undefinedIn(err) {
+		v.limitProblems.Warn("a limit of the proxy is not defined: define it, or correct --limit", "limit", undefined)
+		v.verdict = request.Response{}
+		v.lacksLimit = true
 		if v.config.FailClosed {
 			v.fail(unchecked)
+			return false
 		}
-		return !v.config.FailClosed
+		names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == undefined })
+		if len(names) == 0 {
+			return true
+		}
+		err = v.decide(names)
 	}
 	if err != nil {
 		v.limitProblems.Warn("the proxy has refused a request that cannot be checked", "error", err)
@@ -126,10 +135,18 @@ func (v *visit) check() bool {
 	return true
 }
 
-// decide sets v.verdict.
-func (v *visit) decide() (err error) {
-	asked := admission.GatewayRequest{Limits: v.Limits}
-	if slices.ContainsFunc(v.Limits, v.config.Reserves) {
+// undefinedIn returns the limit that an error calls undefined, or "".
+func undefinedIn(err error) string {
+	if e, ok := errors.AsType[*node.UnknownLimitError](err); ok {
+		return e.Name
+	}
+	return ""
+}
+
+// decide checks some limits, and sets v.verdict.
+func (v *visit) decide(names []string) (err error) {
+	asked := admission.GatewayRequest{Limits: names}
+	if slices.ContainsFunc(names, v.config.Reserves) {
 		asked.MaxWaitMS = &longestWait
 	}
 	c, sent := &v.call, sentHeaders{v.r}
@@ -191,8 +208,23 @@ func (v *visit) forward() {
 		BufferPool:     buffers,
 		ErrorLog:       v.http.ErrorLog,
 	}
-	p.ServeHTTP(v.w, v.r.WithContext(httptrace.WithClientTrace(v.r.Context(), trace)))
+	w := v.w
+	if !v.r.ProtoAtLeast(1, 1) {
+		w = finalOnly{w}
+	}
+	p.ServeHTTP(w, v.r.WithContext(httptrace.WithClientTrace(v.r.Context(), trace)))
 }
+
+// finalOnly drops interim responses, such as 103 Early Hints. A client of HTTP/1.0, as nginx is by default, would take one for the response.
+type finalOnly struct{ http.ResponseWriter }
+
+func (w finalOnly) WriteHeader(status int) {
+	if status >= http.StatusOK {
+		w.ResponseWriter.WriteHeader(status)
+	}
+}
+
+func (w finalOnly) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // respond prepares the application's response for the visitor.
 func (v *visit) respond(res *http.Response) error {

@@ -169,6 +169,10 @@ func (s *Settings) loadSites(all values) error {
 		if err != nil {
 			return err
 		}
+		isTaken := slices.ContainsFunc(s.sites, func(other site) bool { return other.from == next.from })
+		if isTaken && !strings.HasSuffix(next.from, ":0") {
+			return fmt.Errorf("%s: an earlier entry has %s too: expected an address of its own for each port", next.fromOrigin, next.from)
+		}
 		s.sites = append(s.sites, next)
 	}
 	return nil
@@ -224,6 +228,17 @@ func (s *Settings) checkLimitNames() error {
 		}
 	}
 	return nil
+}
+
+// warnOfUndefined warns of the names that checkLimitNames has let pass, unless the data directory has defined them.
+func (s *Settings) warnOfUndefined(set *limits.Set, log warner) {
+	for _, site := range s.sites {
+		for _, name := range site.Limits {
+			if set.Resolve(name, "") == nil {
+				log.Warn("a limit of the proxy is not defined on this node: correct --limit, unless a command has defined it in the cluster", "limit", name)
+			}
+		}
+	}
 }
 
 func looksLikeFile(name string) bool {

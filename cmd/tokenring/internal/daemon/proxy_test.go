@@ -86,7 +86,7 @@ func TestProxyMistakes(t *testing.T) {
 	for _, text := range []string{
 		"proxies: []", "proxies: [a]", "proxies: [{from: ':1'}]", "proxies: [{to: 'http://a', rate: 1/s}]", "proxies: [{to: 'http://a', counts: ok}]",
 		"limit: web\nproxies: [{to: 'http://a'}]", "proxies: [{to: 'http://a'}, {from: ':1', to: 'http://127.0.0.1:8077'}]",
-		"limits: limits.yaml\nproxies: [{to: 'http://a'}]",
+		"limits: limits.yaml\nproxies: [{to: 'http://a'}]", "proxies: [{to: 'http://a'}, {to: 'http://b'}]",
 	} {
 		file(t, "config.yaml", text)
 		_, err := loadProxy(t, "--config config.yaml")

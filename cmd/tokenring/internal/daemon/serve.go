@@ -108,6 +108,7 @@ func serve(ctx context.Context, s Settings, p Process, log *slog.Logger) error {
 		err = fmt.Errorf("--gossip: %w", err)
 	} else {
 		s.warn(log) // before the watchers start, or these warnings could overwrite the newer ones of a reload
+		s.warnOfUndefined(n.Limits().Set(), log)
 		for _, w := range watchers {
 			w.Start()
 		}

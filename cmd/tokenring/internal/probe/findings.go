@@ -25,7 +25,7 @@ func (k *kind) in(found []Finding) bool {
 const (
 	inShadowMode = "The limit is in shadow mode. Run tokenring limits set LIMIT --shadow=false, or remove shadow_mode from an Envoy rule."
 	fromCache    = "A cache responds in place of the site. Probe a URL that is not cached, or the server behind the cache."
-	notCounted   = "The middleware's option counts refunds such responses. Send a request that counts, such as a failed login."
+	notCounted   = "--counts, or the middleware's option counts, refunds such responses. Send a request that counts, such as a failed login."
 	refillsFast  = "The limit refills about as fast as the probe sends. Probe from a nearer host, or give your key an override with a lower rate."
 	noCluster    = "The nodes have not formed one cluster. Compare tokenring members on each, and check --join and --cluster."
 	sharedProxy  = "All clients share the address of a proxy. Add that proxy to the trusted proxies."
