@@ -22,8 +22,9 @@ metadata:
 spec:
   selector: {app: ratelimit}
   ports:
-  - {name: http, port: 8080, targetPort: http}
-  - {name: grpc, port: 8081, targetPort: grpc, appProtocol: grpc}
+  # Numbers, since the pods that this file replaces may not name their ports. They would leave the Service at once.
+  - {name: http, port: 8080, targetPort: 8080}
+  - {name: grpc, port: 8081, targetPort: 8081, appProtocol: grpc}
 ---
 # The headless Service for peer discovery. It must not select the pods of envoyproxy/ratelimit, or the first new pod waits for them.
 apiVersion: v1

@@ -106,7 +106,12 @@ func TestMigration(t *testing.T) {
 
 	_, withoutRules, _ := strings.Cut(n.edited("kubernetes/ratelimit.yaml", "tokenring:latest", image, "cpu: 250m", "cpu: 50m"), "\n---\n")
 	n.write("ratelimit.yaml", withoutRules)
-	n.sh("%s", n.block("docs/envoy.md", "kubectl apply"))
+	// Until a new pod is ready, which can take half a minute, only the old ones can take a new connection.
+	apply, rest, _ := strings.Cut(n.block("docs/envoy.md", "kubectl apply"), "\n")
+	n.sh("%s", apply)
+	n.await("kubectl get endpointslices -l kubernetes.io/service-name=ratelimit -o jsonpath='{.items[*].ports[*].name}' | grep -w http")
+	n.sh("[ $(kubectl get endpointslices -l kubernetes.io/service-name=ratelimit -o jsonpath='{.items[?(@.ports[0].port)].endpoints[*].targetRef.name}' | wc -w) -ge 3 ]")
+	n.sh("%s", rest)
 	n.await("[ $(kubectl get pods -o name | wc -l) = 3 ]")
 	n.await("[ $(kubectl exec deployment/ratelimit -- tokenring members --admin 127.0.0.1:6070 | grep -c active) = 3 ]")
 	t.Logf("migrated at %s", time.Now().Format(time.TimeOnly))
