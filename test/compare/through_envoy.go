@@ -119,4 +119,3 @@ func (l *lab) envoy(ctx context.Context, services, keys []string) (p *process, a
 	}
 	return p, addr, nil
 }
-
