@@ -104,7 +104,8 @@ func TestMigration(t *testing.T) {
 		}
 	})
 
-	_, withoutRules, _ := strings.Cut(n.edited("kubernetes/ratelimit.yaml", "tokenring:latest", image, "cpu: 250m", "cpu: 50m"), "\n---\n")
+	const patient = "env:\n        - {name: TOKENRING_FORWARD_TIMEOUT, value: 2s}" // as in commonValues
+	_, withoutRules, _ := strings.Cut(n.edited("kubernetes/ratelimit.yaml", "tokenring:latest", image, "cpu: 250m", "cpu: 50m", "env:", patient), "\n---\n")
 	n.write("ratelimit.yaml", withoutRules)
 	// Until a new pod is ready, which can take half a minute, only the old ones can take a new connection.
 	apply, rest, _ := strings.Cut(n.block("docs/envoy.md", "kubectl apply"), "\n")
