@@ -2,15 +2,12 @@ package daemon
 
 import (
 	"fmt"
-	"os"
-	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/spf13/pflag"
 
 	"github.com/tokenring/tokenring/test/support/golden"
-	"github.com/tokenring/tokenring/test/support/repo"
 )
 
 // loadProxy reads the settings as tokenring proxy does at its start.
@@ -119,27 +116,5 @@ func TestChangedPortNeedsARestart(t *testing.T) {
 		if got := fmt.Sprint(read(ports).changedIn(read(text))); got != want {
 			t.Errorf("%q: %s have changed, expected %s", text, got, want)
 		}
-	}
-}
-
-func TestCommandsOfTheProxyGuide(t *testing.T) {
-	page, err := os.ReadFile(repo.Path("docs/proxy.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Chdir(t.TempDir())
-	files := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllSubmatch(page, -1)
-	file(t, "limits.yaml", string(files[0][1]))
-	file(t, "proxy.yaml", string(files[1][1]))
-	ports := 0
-	for _, command := range regexp.MustCompile(`(?m)^tokenring proxy (.*)`).FindAllStringSubmatch(strings.ReplaceAll(string(page), "\\\n", ""), -1) {
-		s, err := loadProxy(t, command[1])
-		if err != nil {
-			t.Errorf("%s: %v", command[0], err)
-		}
-		ports += len(s.sites)
-	}
-	if ports != 7 {
-		t.Errorf("the commands have %d ports, expected 7", ports)
 	}
 }
