@@ -143,14 +143,19 @@ func requireRows(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	servesNoClients := []string{"admin", "embedded", "internal/admission", "internal/audit", "internal/events", "internal/tracing", "internal/traffic", "peer", "request"}
+	servesNoClients := []string{
+		"admin", "embedded", "internal/admission", "internal/audit", "internal/events", "internal/gateway", "internal/headers", "internal/tracing",
+		"internal/traffic", "peer", "request",
+	}
 	for line := range strings.Lines(strings.ReplaceAll(string(out), module, "")) {
 		imports := strings.Fields(line)
 		pkg, admits := strings.TrimPrefix(imports[0], "transport/"), slices.Contains(imports, "transport/internal/admission")
 		if slices.Contains(servesNoClients, pkg) || !admits && !slices.Contains(imports, "node") {
 			continue
 		}
-		if !admits || !slices.ContainsFunc(frontEnds, func(f frontEnd) bool { return f.pkg == pkg }) {
+		// A visitor of the proxy chooses no operation, limit or field. TestEachKindAllowsTwentyOfAHundred is its row.
+		hasRow := pkg == "internal/proxy" || slices.ContainsFunc(frontEnds, func(f frontEnd) bool { return f.pkg == pkg })
+		if !admits || !hasRow {
 			t.Errorf("the front end %s must use package admission and have a row", pkg)
 		}
 	}

@@ -44,6 +44,26 @@ func TestThreeProxiesAllowTwentyOfAHundred(t *testing.T) {
 	}
 }
 
+func TestEachKindAllowsTwentyOfAHundred(t *testing.T) {
+	app := application(t, streams)
+	for _, kind := range []string{"rate: 20/24h", "quota: 20/876000h", "window: 20/1h", "concurrent: 20, hold: 1h"} {
+		t.Run(strings.Split(kind, ":")[0], func(t *testing.T) {
+			nodes := proxies(t, harness.Config{Nodes: 2, Limits: "limits: [{name: default, " + kind + "}]"}, app).Nodes()
+			var open []*visitor
+			for i := range 100 {
+				open = append(open, visit(t, nodes[i%2], "GET /events"))
+			}
+			statuses := map[int]int{}
+			for _, v := range open {
+				statuses[v.head().StatusCode]++
+			}
+			if statuses[200] != 20 || statuses[429] != 80 {
+				t.Errorf("statuses %v, expected 20 and 80", statuses)
+			}
+		})
+	}
+}
+
 func TestKeysPlansAndBans(t *testing.T) {
 	n := proxy(t, `limits: [{name: default, rate: 2/24h, identify: "header:X-Api-Key", plan_from: "header:X-Plan", plans: {pro: {rate: 50/24h}}}]`,
 		application(t, func(w http.ResponseWriter, r *http.Request) {
