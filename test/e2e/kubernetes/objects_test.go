@@ -210,15 +210,15 @@ func TestPortsBetweenNodes(t *testing.T) {
 	})
 }
 
-// portOf returns the number of a container's port that is given by name.
+// portOf returns the number of a container's port that is given by name or by number.
 func portOf(t *testing.T, c core.Container, name intstr.IntOrString) int32 {
 	t.Helper()
 	for _, p := range c.Ports {
-		if p.Name == name.StrVal {
+		if name == intstr.FromString(p.Name) || name == intstr.FromInt32(p.ContainerPort) {
 			return p.ContainerPort
 		}
 	}
-	t.Fatalf("the container has no port %q", name.StrVal)
+	t.Fatalf("the container has no port %s", &name)
 	return 0
 }
 
