@@ -57,11 +57,7 @@ var (
 	deniedAfter = &kind{"denied", Limited, "The site allowed %d requests, and then denied the rest. It hides its rate limit headers.", []string{
 		"If that is a multiple of your limit, the nodes may not have formed one cluster. Compare tokenring members on each.",
 	}}
-	alsoChecked = &kind{"also_checked", Limited, "The requests were also checked under %s, but refills or other traffic hide its count.", nil}
-	tokensLeft  = &kind{notExhausted.code, Limited, "None of %d requests was denied, since tokens were left. The probe has not seen a denial.", []string{
-		"To confirm that the site enforces denials, raise --max-requests, or give your key an override with a lower limit.",
-		"If you expect a lower limit, which is not named above, it is not enforced. " + inShadowMode,
-	}}
+	alsoChecked      = &kind{"also_checked", Limited, "The requests were also checked under %s, but refills or other traffic hide its count.", nil}
 	forgeriesIgnored = &kind{"forgeries_ignored", Limited, "The forged headers changed nothing.", nil}
 )
 

@@ -58,14 +58,6 @@ func (p *probe) showsLevels() bool {
 	return p.responses.any(func(r response) bool { return r.hasLimits() && !r.denied })
 }
 
-// noDenialWasDue reports whether every response shows enforced limits with tokens left. Only the header RateLimit, which
-// names its limits, tells that they are enforced: Envoy's headers also show a limit in shadow mode.
-func (p *probe) noDenialWasDue() bool {
-	hasUnnamed := slices.ContainsFunc(p.responses.limits(), func(l Limit) bool { return l.Name == "" })
-	mayBeDue := func(r response) bool { return r.shadow || !r.hasTokens() }
-	return !hasUnnamed && !p.responses.of(nil).any(mayBeDue)
-}
-
 // isRefused reports whether a request seems to have failed before it reached the limiter: the response has no rate limit headers,
 // and is a 5xx, or a 4xx other than the status of the probe's first response.
 func (p *probe) isRefused(r response) bool {

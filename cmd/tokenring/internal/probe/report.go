@@ -53,8 +53,6 @@ func (p *probe) report() Report {
 	switch verdict := verdictOf(found); {
 	case verdict == NotLimited && p.responses.any(response.isCached):
 		found = cache.found()
-	case verdict == Limited && p.lacksDenial() && p.noDenialWasDue():
-		found = slices.Concat(found, forgeriesIgnored.found(), tokensLeft.found(p.sent))
 	case verdict == Limited && p.lacksDenial():
 		found = append(found, notExhausted.found(p.sent)...)
 	case verdict == Limited:
