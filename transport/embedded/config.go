@@ -144,7 +144,7 @@ type Config struct {
 	// safe only in a network without untrusted clients. By default it is off.
 	TrustClientID bool
 
-	// Proxies lists the ports on which the node stands in front of an application, as `tokenring proxy` does. Close waits
+	// Proxies lists the ports on which the node is the reverse proxy of an application, as `tokenring proxy` does. Close waits
 	// for their running requests first. By default there are none.
 	Proxies []Proxy
 

@@ -17,7 +17,7 @@ import (
 	"github.com/tokenring/tokenring/transport/internal/tracing"
 )
 
-// A Proxy is a port on which a node stands in front of an application, and limits its requests. Listener and To are
+// A Proxy is a port on which a node is the reverse proxy of an application, and limits its requests. Listener and To are
 // required. The other fields are Limits, Counts, CORSOrigins and Timeout, which correspond to flags of `tokenring proxy`.
 type Proxy = proxy.Site
 
@@ -52,8 +52,8 @@ func (n *Node) newProxy(deps serverDeps) *proxy.Server {
 	if len(c.Proxies) == 0 {
 		return nil
 	}
-	// Each request also has a connection to the application, so both kinds together stay within MaxConns. With more
-	// connections than requests, a visitor for whom there is no room still gets a status.
+	// Each running request also has a connection to the application, and both kinds of connections share MaxConns. The proxy
+	// accepts more connections than it runs requests, so that it can respond with 503 instead of closing a connection.
 	conns := connlimit.New(connlimit.Config{Of: "proxy", Most: max(1, c.MaxConns/4*3), Identity: deps.identity, Metrics: c.Registry, Logger: n.log})
 	maxRequests := max(1, c.MaxConns/4)
 	if c.MaxMemory > 0 {

@@ -46,7 +46,7 @@ const (
 	streamGrace = 15 * time.Second
 )
 
-// A Site is a port on which a node stands in front of an application.
+// A Site is a port on which a node is the reverse proxy of an application.
 type Site struct {
 	// Listener accepts the connections of visitors, or of the gateway in front. It is required. Turn Multipath TCP
 	// off for it, or a shutdown may reset connections that have just been opened.
