@@ -279,16 +279,16 @@ func TestProbeVerdicts(t *testing.T) {
 			if !c.appliesTo(program) {
 				continue
 			}
+			limit := fmt.Sprint(program, "-", i)
+			if c.rule != undefined { // not in the subtest, since a node reports its failures to the test that has started it
+				for _, n := range nodes {
+					n.Operate(http.MethodPut, "/v1/limits/"+limit, "{"+cmp.Or(c.rule, slowRule)+"}")
+				}
+			}
 			t.Run(program+"/"+c.name, func(t *testing.T) {
 				t.Parallel()
-				limit := fmt.Sprint(program, "-", i)
 				if c.nodes == nil {
 					c.nodes = []string{nodes[0].HTTP}
-				}
-				if c.rule != undefined {
-					for _, n := range nodes {
-						n.Operate(http.MethodPut, "/v1/limits/"+limit, "{"+cmp.Or(c.rule, slowRule)+"}")
-					}
 				}
 				url := "http://" + c.start(t, project, program, limit) + "/"
 				if c.before != nil {

@@ -72,10 +72,10 @@ type Error struct {
 }
 
 // client keeps as many idle connections as a load test has callers. It closes them before a node does so with one that
-// was never used, which would race with the next request.
+// was never used, which would race with the next request. The admin port does so after 5 s.
 var client = &http.Client{
 	Timeout:   Slow,
-	Transport: &http.Transport{DialContext: dial, MaxIdleConnsPerHost: 256, MaxIdleConns: 2048, IdleConnTimeout: 5 * time.Second},
+	Transport: &http.Transport{DialContext: dial, MaxIdleConnsPerHost: 256, MaxIdleConns: 2048, IdleConnTimeout: 2 * time.Second},
 }
 
 // Reply is an HTTP reply, read whole.
