@@ -9,11 +9,13 @@ import atexit
 import os
 import selectors
 import socket
+import sys
 import threading
 import time
 import weakref
 from concurrent import futures
 from contextlib import suppress
+from functools import cache
 
 from ._core import Core
 from ._errors import Error
@@ -105,6 +107,7 @@ class Runner:
         self._finish()
         self.run(self.core.leases.bind_all())
         self.core.sender.disconnect()
+        _watch_child(self._pid)
 
     def exit(self) -> None:
         """Releases the slots of the work that ends with the process, such as that of daemon threads."""
@@ -125,6 +128,35 @@ _runners: weakref.WeakSet[Runner] = weakref.WeakSet()
 def _exit() -> None:
     for runner in list(_runners):
         runner.exit()
+
+
+@cache
+def _watch_child(pid: int) -> None:
+    """A forked child of multiprocessing ends without _exit, but runs that module's finalizers.
+
+    A node would release its slots too, but only after the parent's join() may have returned.
+    """
+    multiprocessing = sys.modules.get("multiprocessing")
+    if multiprocessing and multiprocessing.parent_process():
+        multiprocessing.util.Finalize(None, _exit_child, exitpriority=0)
+
+
+def _exit_child() -> None:
+    """Finalizers may run before the process waits for its threads, whose work keeps its slots."""
+    def exit_last() -> None:
+        while others := _awaited_threads():
+            others[0].join()
+        _exit()
+
+    if _awaited_threads():
+        threading.Thread(target=exit_last, name="tokenring-exit", daemon=False).start()
+    else:
+        _exit()
+
+
+def _awaited_threads() -> list[threading.Thread]:
+    exiting = threading.current_thread(), threading.main_thread()
+    return [thread for thread in threading.enumerate() if thread not in exiting and not thread.daemon and thread.is_alive()]
 
 
 class ClientBase:
