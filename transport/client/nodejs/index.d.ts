@@ -32,6 +32,24 @@ export interface Wait extends Pick<Check, "limit" | "key" | "cost" | "plan"> {
   signal?: AbortSignal;
 }
 
+/** What a request to a vendor waits for. */
+export type Pace = Partial<Pick<Check, "limit" | "key" | "cost" | "plan">>;
+
+export interface PacedFetchOptions {
+  /** One rate, or several colocated ones. The default is the limit named `default`. */
+  limit?: Check["limit"];
+  /** The default is the host of the request's URL, with its port. */
+  key?: Key;
+  /** Returns what differs for a request, such as its cost, or SKIP to send it at once. `init` is the second argument of fetch. */
+  choose?: (url: URL, init: RequestInit) => Pace | typeof SKIP | PromiseLike<Pace | typeof SKIP>;
+  /** The longest wait of one request. By default, only the request's signal ends it. */
+  timeout?: number;
+  /** Sends the requests. The default is the global fetch. */
+  fetch?: PacedFetch;
+}
+
+export type PacedFetch = (input: string | URL | Request, init?: RequestInit) => Promise<Response>;
+
 /** Of several limits, those that have `max_pause` are paused, and it caps the time. */
 export type Pause = Pick<Check, "limit" | "key" | "plan" | "anchorDay"> & (
   | { duration: number; headers?: undefined; retryAfter?: undefined }
@@ -123,6 +141,11 @@ export class Client {
    * `max_pause` peeks shortly before its start.
    */
   wait(wait: Wait): Promise<Result>;
+  /**
+   * Returns a fetch that calls `wait` before each request. If a limit has `max_pause`, a 429 pauses the key, as does a 503 that names a time.
+   * It retries nothing. `response.tokenring` is the result of the wait, for `settle`.
+   */
+  pacedFetch(options?: PacedFetchOptions): PacedFetch;
   /**
    * Pauses a key for all callers, as after a vendor's 429. It takes nothing, and a repeat is harmless. If the key's owner does not respond,
    * this client pauses itself for up to 10 minutes, and the result is degraded. Its checks of the key repeat the pause until the owner has
@@ -247,7 +270,34 @@ export function rateLimit<
   options: RateLimitOptions<OnRoute<Next, Req, HttpRequest, ExpressRequest>, OnRoute<Next, Res, HttpResponse, ExpressResponse>>,
 ): (req: Req, res: Res, next: Next) => void;
 
+export type Handler<Req, Rest extends unknown[]> = (request: Req, ...rest: Rest) => Response | PromiseLike<Response>;
+
+/** The options of `rateLimit`. Their functions also get the handler's further arguments. */
+export interface HandlerOptions<Req, Rest extends unknown[]> extends Omit<RateLimitOptions<never, never>, "choose" | "denied"> {
+  /** Returns the IP address of the connection's other end. It is required, unless `choose` returns a key for every request. */
+  remoteAddress?: (request: Req, ...rest: Rest) => string | null | undefined;
+  choose?: (request: Req, address: string | undefined, ...rest: Rest) => Choice | typeof SKIP | PromiseLike<Choice | typeof SKIP>;
+  /** Responds in place of the default 429. */
+  denied?: Handler<Req, Rest>;
+}
+
+/**
+ * Returns a handler that checks each request and sets the rate limit headers. A slot is held until the response's body ends.
+ * It rejects with a TypeError if a request has neither a key nor an address.
+ */
+export function withRateLimit<Req extends Request = Request, Rest extends unknown[] = []>(
+  options: HandlerOptions<Req, Rest>, handler: Handler<Req, Rest>,
+): (request: Req, ...rest: Rest) => Promise<Response>;
+
 declare global {
+  interface Request {
+    /** Set by withRateLimit. */
+    tokenring?: Result;
+  }
+  interface Response {
+    /** Set by the function from pacedFetch. */
+    tokenring?: Result;
+  }
   namespace Express {
     interface Request {
       tokenring?: Result;

@@ -61,6 +61,7 @@ declare module "node:https" {
   export * from "node:http";
 }
 declare const process: {
+  getBuiltinModule?(name: string): never; // so that the require beside it gives the type
   env: Record<string, string | undefined>;
   on(event: "beforeExit" | "exit", listener: () => void): typeof process;
   off(event: "beforeExit" | "exit", listener: () => void): typeof process;

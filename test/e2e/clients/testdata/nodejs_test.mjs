@@ -322,3 +322,56 @@ test("a long wait does not hold up the line once its pause has ended", async () 
   await Promise.all([first, fake.wait({ ...one, cost: 2, signal })]);
   assert.deepEqual(fake.calls.map((call) => call.costs), [[1], [2]]);
 });
+
+test("pacedFetch waits before each request, and pauses as the response says", async () => {
+  for (const [status, headers, pauses] of [
+    [200, { "retry-after": "9" }, []], [429, {}, [1000]], [429, { "retry-after-ms": "70" }, [70]], [429, { "retry-after": "0" }, []],
+    [503, {}, []], [503, { "retry-after": "9" }, [9000]],
+  ]) {
+    const fake = new FakeClient();
+    const paced = fake.pacedFetch({ limit: "api", choose: () => ({ cost: 5 }), fetch: async () => new Response("", { status, headers }) });
+    await paced("data:,");
+    const response = await paced(new Request("https://vendor.example:8443/a"));
+    assert.deepEqual([response.status, response.tokenring.key, fake.calls[0].costs], [status, "vendor.example:8443", [5]]);
+    assert.deepEqual(fake.calls.slice(1).map((call) => call.duration), pauses);
+  }
+});
+
+test("pacedFetch sends nothing if its wait fails", async () => {
+  const send = (options, init) => client.pacedFetch({ fetch: async () => "sent", ...options })("https://vendor.example", init);
+  await assert.rejects(send({ limit: "missing" }), /unknown_limit/);
+  await assert.rejects(send({ choose() {} }), /choose/);
+  await assert.rejects(send({}, { signal: AbortSignal.abort() }), /abort/);
+  assert.equal(await send({ limit: "missing", choose: () => imported.SKIP }), "sent");
+});
+
+const { withRateLimit } = imported, remoteAddress = () => "192.0.2.1", request = (init) => new Request("http://shop.example", init);
+
+test("withRateLimit serves no request without a key or an address", async () => {
+  assert.throws(() => withRateLimit({ client }, assert.fail), /remoteAddress/);
+  assert.throws(() => withRateLimit({ client, choose() {}, trustedProxies: "10.0.0.1" }, assert.fail), /remoteAddress/);
+  for (const options of [{ remoteAddress() {} }, { choose: () => ({ key: "" }) }, { choose: () => ({ limit: ["a", "b"], key: ["k", null] }) }]) {
+    await assert.rejects(withRateLimit({ client, ...options }, assert.fail)(request()), /no key and no address/);
+  }
+});
+
+test("withRateLimit refunds what does not count, and the quota of a request that a later check denies", async () => {
+  const used = async () => (await client.check({ limit: "quota", key: "192.0.2.1", cost: 0 })).used ?? 0;
+  const billed = (handler) => withRateLimit({ client, limit: "quota", remoteAddress, counts: (status) => status < 500 }, handler)(request());
+  await assert.rejects(billed(() => Promise.reject(new Error("of the handler"))), /of the handler/);
+  const denial = await billed(withRateLimit({ client, choose: () => ({ limit: "twenty", key: "web", cost: 21 }) }, assert.fail));
+  assert.deepEqual([denial.status, await used()], [429, 0]);
+  assert.match(denial.headers.get("RateLimit"), /twenty.*quota/);
+  const redirect = await billed(() => Response.redirect("http://shop.example/a"));
+  assert.deepEqual([redirect.status, redirect.headers.has("RateLimit"), await used()], [302, true, 1]);
+});
+
+test("withRateLimit holds a slot until the body ends or the client leaves", async () => {
+  const limited = withRateLimit({ client, limit: "one", remoteAddress }, () => new Response("text"));
+  for (const end of [(response) => response.text(), (response) => response.body.cancel(), (_, visitor) => visitor.abort()]) {
+    const visitor = new AbortController(), first = request({ signal: visitor.signal }), response = await limited(first);
+    assert.deepEqual([response.status, (await limited(request())).status], [200, 429]);
+    await end(response, visitor, first);
+  }
+  for (const method of ["HEAD", "HEAD"]) assert.equal((await limited(request({ method }))).status, 200);
+});

@@ -864,4 +864,35 @@ class Fake(unittest.TestCase):
             TestClient(forgetful).get("/")
 
 
+class EventHooks(unittest.TestCase):
+    def get(self, hooks, status=200, headers=None, kind="Client"):
+        import httpx
+        vendor = httpx.MockTransport(lambda request: httpx.Response(status, headers=headers))
+        return getattr(httpx, kind)(event_hooks=hooks, transport=vendor).get("https://vendor.example:8443/a")
+
+    def test_waits_and_pauses(self):
+        async def get_async(fake, *response):
+            return await self.get(fake.event_hooks("api"), *response, kind="AsyncClient")
+
+        for status, headers, pauses in [
+            (200, {"retry-after": "9"}, []), (429, {}, [1]), (429, {"retry-after-ms": "70"}, [0.07]), (429, {"retry-after": "0"}, []),
+            (503, {}, []), (503, {"retry-after": "9"}, [9]),
+        ]:
+            fakes = FakeClient(), FakeClient()
+            responses = self.get(fakes[0].event_hooks("api"), status, headers), asyncio.run(get_async(fakes[1], status, headers))
+            for fake, response in zip(fakes, responses):
+                self.assertEqual((response.status_code, response.extensions["tokenring.result"].key), (status, "vendor.example:8443"))
+                self.assertEqual([call.duration for call in fake.calls], [None, *pauses])
+
+    def test_mistakes(self):
+        async def with_sync_http():
+            self.get(tokenring.AsyncClient(URL).event_hooks())
+
+        self.assertRaisesRegex(TypeError, "excludes", limiter.event_hooks, "api", choose=id)
+        self.assertRaisesRegex(TypeError, "SKIP", self.get, limiter.event_hooks(choose=lambda request: None))
+        self.assertRaisesRegex(tokenring.Refused, "missing", self.get, limiter.event_hooks("missing"))
+        self.assertRaisesRegex(TypeError, "tokenring.Client", asyncio.run, with_sync_http())
+        self.assertNotIn("tokenring.result", self.get(limiter.event_hooks(choose=lambda request: tokenring.SKIP), 429).extensions)
+
+
 unittest.main()

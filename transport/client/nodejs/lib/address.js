@@ -1,7 +1,7 @@
 "use strict";
 // Finds the address of a client behind trusted proxies, by the rules of a node (package identity).
 
-const { isIPv4, isIPv6 } = require("node:net");
+const { isIPv4, isIPv6 } = require("./builtins").net;
 
 /** @typedef {{bits: 32 | 128, value: bigint}} Address */
 /** @typedef {Address & {prefix: number}} Network */

@@ -38,6 +38,9 @@ class RateLimited extends TokenringError {
   }
 }
 
+// A minifier renames classes, and errors take their name from their class.
+for (const [value, kind] of Object.entries({ RateLimited, Refused, TokenringError })) Object.defineProperty(kind, "name", { value });
+
 /** @param {string} message */
 function invalid(message) {
   return new Refused("invalid_argument", message);

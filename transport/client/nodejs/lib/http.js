@@ -1,9 +1,8 @@
 "use strict";
 // One HTTP request to one address, with node:http or with the application's fetch.
 
-const http = require("node:http");
-const https = require("node:https");
-const { isIP } = require("node:net");
+const { http, https } = require("./builtins");
+const { isIP } = require("./builtins").net;
 
 /** @typedef {{status: number, header: (name: string) => string | null, text: string}} Reply */
 /** @typedef {{method: string, path: string, headers: Record<string, string>, body?: string}} Request */
@@ -98,8 +97,10 @@ function endpointWith(base, current) {
       const abort = () => control.abort();
       async function run() {
         try {
-          // With these values of redirect and window, fetch does not copy the request.
-          const response = await current()(base + path, { method, headers, body, signal: control.signal, redirect: "error", window: null });
+          // With these values of redirect and window, fetch does not copy the request. The fetch of Next.js can cache even a POST.
+          /** @type {RequestInit} */
+          const init = { method, headers, body, signal: control.signal, redirect: "error", window: null, cache: "no-store" };
+          const response = await current()(base + path, init);
           exchange.reply = { status: response.status, text: await response.text(), header: (name) => response.headers.get(name) };
         } catch (error) {
           const cause = causeOf(error);

@@ -3,6 +3,8 @@
 
 const { Client } = require("./client");
 const { RateLimited, Refused, TokenringError, Unavailable } = require("./errors");
-const { SKIP, rateLimit } = require("./middleware");
+const { SKIP } = require("./guard");
+const { rateLimit } = require("./middleware");
+const { withRateLimit } = require("./web");
 
-module.exports = { Client, RateLimited, Refused, SKIP, TokenringError, Unavailable, rateLimit };
+module.exports = { Client, RateLimited, Refused, SKIP, TokenringError, Unavailable, rateLimit, withRateLimit };

@@ -1,8 +1,8 @@
 "use strict";
 // The nodes of a client and their health. Each address of a URL's host is a node.
 
-const dns = require("node:dns");
-const { isIP } = require("node:net");
+const { dns } = require("./builtins");
+const { isIP } = require("./builtins").net;
 const { Breaker } = require("./breaker");
 const { endpointAt, endpointWith, hostOf, parse } = require("./http");
 const { Timer, sleep } = require("./timer");

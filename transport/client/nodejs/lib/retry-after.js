@@ -9,16 +9,25 @@ const NUMBER = /^\+?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i;
 const HTTP_DATE = /^[A-Z][a-z]+,? .+ \d\d:\d\d:\d\d (GMT|\d{4})$/; // Date.parse alone would accept "-5"
 
 /**
- * Returns the milliseconds in retry-after-ms, or else in Retry-After, as seconds or as a date. It is 0 only if a header says so.
+ * Returns the milliseconds in retry-after-ms, or else in Retry-After, as seconds or as a date.
  * @param {unknown} headers
  */
-function retryAfter(headers) {
+function retryAfter(headers, fallback = DEFAULT_PAUSE) {
   const get = getterOf(headers), text = (/** @type {string} */ name) => String([get(name)].flat()[0] ?? "").trim();
   const ms = delay(text("retry-after-ms"), 1) ?? delay(text("retry-after"), 1000);
   if (ms !== undefined) return ms;
   const now = date(text("date")); // the vendor's clock may differ from ours
   const left = date(text("retry-after")) - (Number.isNaN(now) ? Date.now() : now);
-  return left > 0 && left < ABSURD_PAUSE ? left : DEFAULT_PAUSE;
+  return left > 0 && left < ABSURD_PAUSE ? left : fallback;
+}
+
+/**
+ * Returns the milliseconds of the pause that a response calls for, or 0. A 503 without a time may come from a single failed server.
+ * @param {Response} response
+ */
+function pauseAfter({ status, headers }) {
+  if (status === 429) return retryAfter(headers);
+  return status === 503 ? retryAfter(headers, 0) : 0;
 }
 
 /**
@@ -49,4 +58,4 @@ function date(text) {
   return HTTP_DATE.test(text) ? Date.parse(text.endsWith("GMT") ? text : `${text} GMT`) : NaN;
 }
 
-module.exports = { retryAfter };
+module.exports = { pauseAfter, retryAfter };

@@ -2,8 +2,8 @@
 /* global globalThis */
 // The options of a client, and its log.
 
-const { X509Certificate } = require("node:crypto");
-const { readFileSync } = require("node:fs");
+const { X509Certificate } = require("./builtins").crypto;
+const { readFileSync } = require("./builtins").fs;
 const { Refused, duration, expectFields } = require("./errors");
 
 const LOG_EVERY = 10e3; // ms between equal complaints
@@ -40,6 +40,14 @@ class Settings {
   /** The function that sends requests in place of node:http: the option, or a replacement of the global fetch, as in tests. */
   get fetch() {
     return this.ownFetch ?? (globalThis.fetch === builtInFetch || this.ca ? undefined : globalThis.fetch);
+  }
+
+  /**
+   * Whether the client itself calls this URL. A gateway may serve the nodes and other APIs under one name.
+   * @param {string} url
+   */
+  isNodeURL(url) {
+    return this.urls.some((base) => url.startsWith(base) && /^\/(readyz|v1\/checks?|v1\/leases\/.*)$/.test(url.slice(base.length)));
   }
 }
 

@@ -97,7 +97,7 @@ class FakeNode extends Sender {
     const decisive = denial ?? parts.reduce((a, b) => (b.remaining < a.remaining ? b : a));
     const lease = parts.find((part) => part.lease)?.lease;
     const pausedFor = Math.max(...parts.map((part) => part.paused_for_ms ?? 0)) || undefined;
-    const decision = { ...decisive, lease, hold_ms: 60e3, paused_for_ms: pausedFor, results: call.several ? parts : undefined };
+    const decision = { ...decisive, lease, hold_ms: 60e3, can_pause: true, paused_for_ms: pausedFor, results: call.several ? parts : undefined };
     return { decision, headers: headersOf(decisive) };
   }
 

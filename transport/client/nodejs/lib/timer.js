@@ -1,7 +1,7 @@
 "use strict";
 // The time of a call, and sleeping.
 
-const { setTimeout: timeout } = require("node:timers/promises");
+const { setTimeout: timeout } = require("./builtins").timers;
 
 const SLICES = 100; // of a timeout
 const SHORTEST_SLICE = 2; // ms; timers are not more precise

@@ -47,7 +47,7 @@ class Waiter {
         await this.awaitStart(outcome.decision);
         // A node does not recall the reservations that it has granted before a pause, and the vendor would refuse them.
       } while (this.core.pauses.denial(call));
-      return outcome.result;
+      return outcome;
     } catch (error) {
       if (this.reservation && this.signal?.aborted) core.cancellations.add(ticket, this.reservation);
       throw error;

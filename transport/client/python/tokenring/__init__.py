@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING
 
 from . import asgi, wsgi
 from ._async import AsyncClient
-from ._check import Check, Result
+from ._check import SKIP, Check, Result, Skip
 from ._errors import Error, RateLimited, Refused, Unavailable
-from ._guard import SKIP, Request, Skip
+from ._guard import Request
 from ._sync import Client
 
 __all__ = [

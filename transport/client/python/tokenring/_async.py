@@ -8,8 +8,9 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from contextlib import asynccontextmanager
 
-from ._check import Call, Costs, Keys, Limits, Result
+from ._check import Call, Costs, Key, Keys, Limits, Result
 from ._errors import Error, RateLimited
+from ._hooks import Choose, EventHooks, Hooks
 from ._http import FAILURES, READ_SIZE, Exchange
 from ._leases import renewal_interval
 from ._pauses import Length, pause_call
@@ -104,6 +105,16 @@ class AsyncClient(ClientBase):
     async def pause(self, limit: Limits, key: Keys, duration: Length, *, plan: str | None = None, anchor_day: int | None = None) -> Result:
         """Pauses a key for all callers, for some seconds or as the headers of a 429 say. See Client.pause."""
         return await self._finish(self._run(self._core.pause(pause_call(limit, key, duration, plan, anchor_day))))
+
+    def event_hooks(
+        self, limit: Limits | None = None, key: Key | None = None, *, choose: Choose | None = None, timeout: float | None = None,
+    ) -> EventHooks:
+        """Returns event_hooks for an AsyncClient of httpx or httpx2, which call wait() before each request. See Client.event_hooks."""
+        hooks = Hooks(limit, key, choose, timeout)
+        return {
+            "request": [lambda request: self._run(hooks.before(self._core, self._loop().waiters, request))],
+            "response": [lambda response: self._finish(self._run(hooks.after(self._core, response)))],
+        }
 
     @asynccontextmanager
     async def slot(

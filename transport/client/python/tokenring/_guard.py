@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import enum
 import inspect
 import json
 import math
@@ -14,7 +13,7 @@ import weakref
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, MutableMapping, Sequence
 from contextvars import Context, ContextVar
 from dataclasses import dataclass, field, replace
-from typing import Any, Final, Protocol, TypeVar, runtime_checkable
+from typing import Any, Protocol, TypeVar, runtime_checkable
 
 from ._abandoned import outlast
 from ._async import AsyncClient
@@ -25,23 +24,12 @@ from ._steps import Steps
 from ._sync import Client
 from ._wait import LONGEST_WAIT
 
-RESULT = "tokenring.result"  # its name in the WSGI environ and the ASGI scope
-VERDICT = "tokenring.verdict"  # likewise
+VERDICT = "tokenring.verdict"  # its name in the WSGI environ and the ASGI scope
 LISTS = {"ratelimit", "ratelimit-policy"}  # headers to which each of several checks adds its limits
 _LIMIT_NAME = re.compile("[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 
 Counts = Callable[[int], bool]
 AnyClient = TypeVar("AnyClient", Client, AsyncClient)
-
-
-class Skip(enum.Enum):
-    """The type of SKIP."""
-
-    SKIP = enum.auto()
-
-
-SKIP: Final = Skip.SKIP
-"""`choose` returns it to let a request pass without a check. None is an error, so that a mistake is no bypass."""
 
 
 @dataclass(frozen=True, slots=True)

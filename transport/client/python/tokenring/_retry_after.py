@@ -14,8 +14,8 @@ ABSURD_PAUSE = 366 * 24 * 3600  # seconds; the shortest time that counts as a mi
 _NUMBER = re.compile(r"\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([eE][+-]?[0-9]+)?")
 
 
-def retry_after(headers: Iterable[tuple[object, object]]) -> float:
-    """Returns the seconds in retry-after-ms, or else in Retry-After, as a number or as a date. It is 0 only if a header says so."""
+def retry_after(headers: Iterable[tuple[object, object]], fallback: float = DEFAULT_PAUSE) -> float:
+    """Returns the seconds in retry-after-ms, or else in Retry-After, as a number or as a date."""
     first: dict[str, str] = {}
     for name, value in headers:
         first.setdefault(_text(name).lower(), _text(value))
@@ -25,9 +25,16 @@ def retry_after(headers: Iterable[tuple[object, object]]) -> float:
             return float(text) * unit
     end, now = _date(first.get("retry-after", "")), _date(first.get("date", ""))  # the vendor's clock may differ from ours
     if end is None:
-        return DEFAULT_PAUSE
+        return fallback
     seconds = end - (time.time() if now is None else now)
-    return seconds if 0 < seconds < ABSURD_PAUSE else DEFAULT_PAUSE
+    return seconds if 0 < seconds < ABSURD_PAUSE else fallback
+
+
+def pause_after(status: int, headers: Iterable[tuple[object, object]]) -> float:
+    """Returns the seconds of the pause that a response calls for, or 0. A 503 without a time may come from a single failed server."""
+    if status == 429:
+        return retry_after(headers)
+    return retry_after(headers, 0) if status == 503 else 0
 
 
 def _text(value: object) -> str:

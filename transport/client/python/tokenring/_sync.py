@@ -7,8 +7,9 @@ import threading
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, suppress
 
-from ._check import Call, Costs, Keys, Limits, Result
+from ._check import Call, Costs, Key, Keys, Limits, Result
 from ._errors import RateLimited
+from ._hooks import Choose, EventHooks, Hooks
 from ._leases import renewal_interval
 from ._pauses import Length, pause_call
 from ._settings import Policy, Settings
@@ -89,6 +90,20 @@ class Client(ClientBase):
         the key repeat the pause until the owner has it. With on_failure="raise", it also raises Unavailable if no node responds.
         """
         return self._run(self._core.pause(pause_call(limit, key, duration, plan, anchor_day)))
+
+    def event_hooks(
+        self, limit: Limits | None = None, key: Key | None = None, *, choose: Choose | None = None, timeout: float | None = None,
+    ) -> EventHooks:
+        """Returns event_hooks for a Client of httpx or httpx2, which call wait() before each request. The default key is the URL's host.
+
+        If a limit has max_pause, a 429 pauses the key, as does a 503 that names a time. In place of limit and key, choose gets the
+        request, and returns a Check or SKIP. response.extensions["tokenring.result"] is the result of the wait, for settle().
+        """
+        hooks = Hooks(limit, key, choose, timeout)
+        return {
+            "request": [lambda request: self._run(hooks.before(self._core, self._runner.waiters, request))],
+            "response": [lambda response: self._run(hooks.after(self._core, response))],
+        }
 
     def slot(
         self, limit: Limits, key: Keys, *, cost: Costs = 1, plan: str | None = None, anchor_day: int | None = None,

@@ -6,8 +6,8 @@ from collections.abc import Callable, MutableMapping, Sequence
 from functools import partial
 from typing import Any, Protocol
 
-from ._check import Costs, Limits, Result
-from ._guard import LISTS, SKIP, Admission, Counts, Rule, Verdict, accepts, headers_to_add, verdict_of
+from ._check import SKIP, Costs, Limits, Result
+from ._guard import LISTS, Admission, Counts, Rule, Verdict, accepts, headers_to_add, verdict_of
 from ._sync import Client
 
 # The methods to which the generic views of Django REST framework pass a request at once.

@@ -8,9 +8,9 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from ._address import Proxies
 from ._async import AsyncClient
-from ._check import Check, Limits
+from ._check import RESULT, SKIP, Check, Limits, Skip
 from ._errors import Error
-from ._guard import RESULT, SKIP, VERDICT, AsyncAdmission, Counts, Refusal, Request, Rule, Skip, StandIn, denial, expect_client
+from ._guard import VERDICT, AsyncAdmission, Counts, Refusal, Request, Rule, StandIn, denial, expect_client
 from ._requests import asgi_request
 from ._responses import Admissions, closing_at_shutdown, refuse
 from ._responses import App as App, Message as Message, Receive as Receive, Scope as Scope, Send as Send  # noqa: F401

@@ -31,9 +31,9 @@ from django.utils.module_loading import import_string
 
 from ._abandoned import abandoned_threads
 from ._address import Proxies
-from ._check import Costs, Limits
+from ._check import RESULT, Costs, Limits
 from ._errors import Error, RateLimited
-from ._guard import RESULT, Admission, Counts, Refusal, denial, expect_client
+from ._guard import Admission, Counts, Refusal, denial, expect_client
 from ._requests import wsgi_address
 from ._sync import Client
 from ._views import ViewRule, add_headers, layers, verdict_for

@@ -15,9 +15,9 @@ from starlette.requests import HTTPConnection
 
 from ._address import Proxies
 from ._async import AsyncClient
-from ._check import Costs, Limits, Result
+from ._check import RESULT, SKIP, Costs, Limits, Result
 from ._errors import RateLimited
-from ._guard import RESULT, SKIP, AsyncAdmission, Counts, Refusal, Rule, StandIn, denial, expect_client, signature
+from ._guard import AsyncAdmission, Counts, Refusal, Rule, StandIn, denial, expect_client, signature
 from ._requests import asgi_address
 from ._responses import Admissions, App, Receive, Scope, Send, closing_at_shutdown, refuse
 

@@ -21,9 +21,9 @@ import flask
 from werkzeug.exceptions import HTTPException, TooManyRequests
 
 from ._address import Proxies
-from ._check import Costs, Limits, Result
+from ._check import RESULT, Costs, Limits, Result
 from ._errors import RateLimited, log
-from ._guard import RESULT, Admission, Counts, HeldBody, Refusal, StandIn, denial, expect_client
+from ._guard import Admission, Counts, HeldBody, Refusal, StandIn, denial, expect_client
 from ._requests import wsgi_address
 from ._sync import Client
 from ._views import ViewRule, add_headers, layers, verdict_for

@@ -142,6 +142,7 @@ class _FakeNode(Sender):
             parts = self._apply(call)
         decisive = min(parts, key=lambda part: (part["allowed"], part["retry_after_ms"] != _NEVER, part["remaining"]))
         body = decisive.copy()
+        body["can_pause"] = True
         if call.several:
             body["results"] = parts
         body["paused_for_ms"] = max(part["paused_for_ms"] for part in parts)

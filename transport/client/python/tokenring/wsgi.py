@@ -8,9 +8,9 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING
 
 from ._address import Proxies
-from ._check import Check, Limits
+from ._check import RESULT, SKIP, Check, Limits, Skip
 from ._errors import RateLimited
-from ._guard import RESULT, SKIP, Admission, Counts, HeldBody, Refusal, Request, Rule, Skip, StandIn, denial, expect_client, headers_to_add
+from ._guard import Admission, Counts, HeldBody, Refusal, Request, Rule, StandIn, denial, expect_client, headers_to_add
 from ._guard import verdict_of
 from ._requests import wsgi_request
 from ._sync import Client
