@@ -169,7 +169,7 @@ func (p port) exchange(valid bool, status int, line, body string, headers []stri
 	return answer
 }
 
-// input finds the operation of a request, among those that the document gives for this port.
+// input finds the operation of a request.
 func (p port) input(line, body string, headers ...string) *openapi3filter.RequestValidationInput {
 	p.t.Helper()
 	p.addr = p.documented // this request is never sent

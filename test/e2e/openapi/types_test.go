@@ -38,6 +38,9 @@ func compare(t *testing.T, path string, schema *openapi3.Schema, of reflect.Type
 		delete(unmatched, "dropped")  // responses to edits add it to the type
 		delete(unmatched, "warnings") // likewise
 		delete(unmatched, "omitted")  // and excerpts of a limit this one
+		if path == "Top.keys[]" {
+			delete(unmatched, "checks") // by=checks encodes another type
+		}
 		for _, f := range reflect.VisibleFields(of) {
 			name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
 			if f.Anonymous || !f.IsExported() || name == "-" {

@@ -14,14 +14,20 @@ info:
     operation also accepts HEAD. An unknown path returns 404 with the code `not_found`. An unsupported method returns
     405 with the code `method_not_allowed` and an `Allow` header.
   license: {name: Apache-2.0, url: "https://www.apache.org/licenses/LICENSE-2.0"}
+# No path has servers of its own, since generated clients would prefer them to the configured host.
 servers:
-  - &clientPort
-    url: "{scheme}://{host}:{port}"
+  - url: "{scheme}://{host}:{port}"
     description: Client port (`--http`)
     variables:
       scheme: &scheme {default: http, enum: [http, https]}
       host: &host {default: localhost}
       port: {default: "8080"}
+  - url: "{scheme}://{host}:{adminPort}"
+    description: Admin port (`--admin`)
+    variables:
+      scheme: *scheme
+      host: *host
+      adminPort: {default: "8082"}
 tags:
   - {name: client, description: "Rate limit checks, leases and health checks, on the client port."}
   - {name: admin, description: "Limits, keys, cluster state and diagnostics, on the admin port."}
@@ -29,15 +35,6 @@ security: [{}, {bearer: []}]
 
 paths:
   /openapi.json:
-    servers:
-      - *clientPort
-      - &adminPort
-        url: "{scheme}://{host}:{port}"
-        description: Admin port (`--admin`)
-        variables:
-          scheme: *scheme
-          host: *host
-          port: {default: "8082"}
     get:
       operationId: getOpenAPI
       tags: [client, admin]
@@ -405,7 +402,6 @@ paths:
   # The admin port.
 
   /v1/limits:
-    servers: &admin [*adminPort]
     get:
       <<: &adminOperation {tags: [admin], security: *operator}
       operationId: listLimits
@@ -435,7 +431,6 @@ paths:
         "409": {$ref: "#/components/responses/BilledUsage"}
 
   /v1/limits/diff:
-    servers: *admin
     post:
       <<: *adminOperation
       operationId: diffLimits
@@ -451,7 +446,6 @@ paths:
         "409": {$ref: "#/components/responses/BilledUsage"}
 
   /v1/limits/{name}:
-    servers: *admin
     parameters: [{$ref: "#/components/parameters/Name"}]
     get:
       <<: *adminOperation
@@ -496,7 +490,6 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/Deletion"}}}
 
   /v1/limits/{name}/overrides:
-    servers: *admin
     parameters:
       - {$ref: "#/components/parameters/Name"}
       - {$ref: "#/components/parameters/Key"}
@@ -509,7 +502,7 @@ paths:
         "200": &override
           description: The override.
           headers: *etag
-          content: {application/json: {schema: {$ref: "#/components/schemas/Override"}}}
+          content: {application/json: {schema: {$ref: "#/components/schemas/KeyOverride"}}}
     put:
       <<: *adminOperation
       operationId: putOverride
@@ -538,7 +531,7 @@ paths:
         "200":
           description: The override, or its deletion if no field is left.
           headers: *etag
-          content: {application/json: {schema: {oneOf: [{$ref: "#/components/schemas/Override"}, {$ref: "#/components/schemas/Deletion"}]}}}
+          content: {application/json: {schema: {oneOf: [{$ref: "#/components/schemas/KeyOverride"}, {$ref: "#/components/schemas/Deletion"}]}}}
     delete:
       <<: *adminOperation
       operationId: deleteOverride
@@ -549,7 +542,6 @@ paths:
         "200": *deleted
 
   /v1/keys:
-    servers: *admin
     get:
       <<: *adminOperation
       operationId: lookUpKey
@@ -566,7 +558,6 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/KeyLookup"}}}
 
   /v1/keys/{limit}:
-    servers: *admin
     parameters:
       - &keyLimit
         name: limit
@@ -601,11 +592,10 @@ paths:
         "409": {$ref: "#/components/responses/BilledUsage"}
         "200": &restored
           description: The state of the key afterwards, or the totals for all keys.
-          content: {application/json: {schema: {oneOf: [{$ref: "#/components/schemas/KeyState"}, {$ref: "#/components/schemas/KeyTotals"}]}}}
+          content: {application/json: {schema: {anyOf: [{$ref: "#/components/schemas/KeyState"}, {$ref: "#/components/schemas/KeyTotals"}]}}}
         "503": {$ref: "#/components/responses/Unavailable"}
 
   /v1/keys/{limit}/lock:
-    servers: *admin
     parameters: [*keyLimit]
     delete:
       <<: *adminOperation
@@ -619,7 +609,6 @@ paths:
         "503": {$ref: "#/components/responses/Unavailable"}
 
   /v1/keys/{limit}/ban:
-    servers: *admin
     parameters: &layerParameters [*keyLimit, {$ref: "#/components/parameters/Key"}]
     put:
       <<: *adminOperation
@@ -646,7 +635,6 @@ paths:
         "503": {$ref: "#/components/responses/Unavailable"}
 
   /v1/keys/{limit}/grant:
-    servers: *admin
     parameters: *layerParameters
     put:
       <<: *adminOperation
@@ -664,7 +652,6 @@ paths:
       responses: *layerDeletion
 
   /v1/usage/{name}:
-    servers: *admin
     parameters: [{$ref: "#/components/parameters/Name"}]
     get:
       <<: *adminOperation
@@ -686,7 +673,6 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/UsagePage"}}}
 
   /v1/gaps:
-    servers: *admin
     get:
       <<: *adminOperation
       operationId: listGaps
@@ -698,7 +684,6 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/GapList"}}}
 
   /v1/gaps/{id}/accepted:
-    servers: *admin
     parameters: [{name: id, in: path, required: true, description: The `id` of an open gap., schema: {type: string}}]
     put:
       <<: *adminOperation
@@ -723,7 +708,6 @@ paths:
         "503": {$ref: "#/components/responses/Unavailable"}
 
   /v1/top:
-    servers: *admin
     get:
       <<: *adminOperation
       operationId: getTop
@@ -736,10 +720,9 @@ paths:
         <<: *lookupErrors
         "200":
           description: Up to 50 keys, the highest count first.
-          content: {application/json: {schema: {anyOf: [{$ref: "#/components/schemas/Top"}, {$ref: "#/components/schemas/Busiest"}]}}}
+          content: {application/json: {schema: {$ref: "#/components/schemas/Top"}}}
 
   /v1/events:
-    servers: *admin
     get:
       <<: *adminOperation
       operationId: listEvents
@@ -763,7 +746,6 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/FeedPage"}}}
 
   /v1/limits/{name}/suggest:
-    servers: *admin
     parameters: [{$ref: "#/components/parameters/Name"}]
     get:
       <<: *adminOperation
@@ -779,7 +761,6 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/Suggestion"}}}
 
   /v1/overview:
-    servers: *admin
     get:
       <<: *adminOperation
       operationId: getOverview
@@ -792,7 +773,6 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/Overview"}}}
 
   /v1/doctor:
-    servers: *admin
     get:
       <<: *adminOperation
       operationId: diagnose
@@ -810,7 +790,6 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/Diagnosis"}}}
 
   /v1/members:
-    servers: *admin
     get:
       <<: *adminOperation
       operationId: listMembers
@@ -827,7 +806,6 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/MemberList"}}}
 
   /v1/ring:
-    servers: *admin
     get:
       <<: *adminOperation
       operationId: getRing
@@ -839,7 +817,6 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/Ring"}}}
 
   /v1/keyring:
-    servers: *admin
     get:
       <<: *adminOperation
       operationId: listGossipKeys
@@ -852,7 +829,6 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/Keyring"}}}
 
   /v1/keyring/{change}:
-    servers: *admin
     post:
       <<: *adminOperation
       operationId: changeGossipKeys
@@ -872,7 +848,6 @@ paths:
         "503": {$ref: "#/components/responses/Unavailable"}
 
   /metrics:
-    servers: *admin
     get:
       <<: *adminOperation
       operationId: getMetrics
@@ -882,7 +857,6 @@ paths:
         "200": {description: The metrics in the Prometheus exposition format., content: *text}
 
   /rlconfig:
-    servers: *admin
     get:
       <<: *adminOperation
       operationId: listEnvoyRules
@@ -893,7 +867,6 @@ paths:
         "200": {description: "One line per rule, as envoyproxy/ratelimit prints them.", content: *text}
 
   /:
-    servers: *admin
     get:
       <<: *adminOperation
       operationId: getPage
@@ -903,7 +876,6 @@ paths:
         "200": {description: The page., content: &html {text/html: {schema: {type: string}}}}
 
   /page.css:
-    servers: *admin
     get:
       <<: *adminOperation
       operationId: getPageStyle
@@ -913,7 +885,6 @@ paths:
         "200": {description: The style sheet., content: {text/css: {schema: {type: string}}}}
 
   /page.js:
-    servers: *admin
     get:
       <<: *adminOperation
       operationId: getPageScript
@@ -923,7 +894,6 @@ paths:
         "200": {description: The script., content: {text/javascript: {schema: {type: string}}}}
 
   /scripts/{file}:
-    servers: *admin
     get:
       <<: *adminOperation
       operationId: getPageModule
@@ -934,7 +904,6 @@ paths:
         "200": {description: The module., content: {text/javascript: {schema: {type: string}}}}
 
   /favicon.ico:
-    servers: *admin
     get:
       <<: *adminOperation
       operationId: getPageIcon
@@ -944,7 +913,6 @@ paths:
         "200": {description: The icon., content: {image/svg+xml: {schema: {type: string}}}}
 
   /debug/pprof/:
-    servers: *admin
     get:
       <<: *adminOperation
       operationId: listProfiles
@@ -954,7 +922,6 @@ paths:
         "200": {description: An index of the profiles., content: *html}
 
   /debug/pprof/{profile}:
-    servers: *admin
     get:
       <<: *adminOperation
       operationId: getProfile
@@ -984,7 +951,6 @@ paths:
         "404": {description: There is no such profile., content: *text}
 
   /debug/pprof/profile:
-    servers: *admin
     get:
       <<: *adminOperation
       operationId: getCPUProfile
@@ -995,7 +961,6 @@ paths:
         "200": {description: "The profile, for `go tool pprof`.", content: *binary}
 
   /debug/pprof/trace:
-    servers: *admin
     get:
       <<: *adminOperation
       operationId: getExecutionTrace
@@ -1006,7 +971,6 @@ paths:
         "200": {description: "The trace, for `go tool trace`.", content: *binary}
 
   /debug/pprof/cmdline:
-    servers: *admin
     get:
       <<: *adminOperation
       operationId: getCommandLine
@@ -1016,7 +980,6 @@ paths:
         "200": {description: "The arguments, separated by NUL bytes.", content: *text}
 
   /debug/pprof/symbol:
-    servers: *admin
     get:
       <<: *adminOperation
       operationId: getSymbols
@@ -1256,10 +1219,12 @@ components:
         period: *periodField
         plan: *planField
         anchor_day: *anchorDayField
-        limits: *limitsField
-        costs: *costsField
+        # A generated Java client sends [] for an unset array, unless it is nullable.
+        limits: {<<: *limitsField, nullable: true}
+        costs: {<<: *costsField, nullable: true}
         keys:
           type: array
+          nullable: true
           items: {type: string}
           maxItems: 16
           description: One key for each of `limits`, in place of `key`. Trusted callers only.
@@ -1354,7 +1319,7 @@ components:
             max_pause: {type: string}
             colocate_with: {type: string}
             limit: {$ref: "#/components/schemas/Terms"}
-            override: {$ref: "#/components/schemas/Override"}
+            override: {$ref: "#/components/schemas/KeyOverride"}
             plan_from: {type: string, description: Who has named the plan., enum: [override, request, last_check]}
         window_ms: {type: integer, format: int64, minimum: 1, description: Length of a sliding window in milliseconds. Absent for other kinds.}
         locked_for_ms: {type: integer, format: int64, minimum: 1, description: Milliseconds until the key's lockout ends. Absent if it has none.}
@@ -1398,7 +1363,6 @@ components:
     KeyTotals:
       type: object
       required: [limit, count, unlocked, erased]
-      additionalProperties: false
       properties:
         <<: *totals
         limit: {type: string}
@@ -1614,13 +1578,13 @@ components:
       properties:
         <<: [*terms, *options, *denial, *placement, *billing]
         name: {type: string}
-        overrides: {type: array, items: {$ref: "#/components/schemas/Override"}}
+        overrides: {type: array, items: {$ref: "#/components/schemas/KeyOverride"}}
         bans: {type: array, items: {$ref: "#/components/schemas/Layer"}}
         grants: {type: array, items: {$ref: "#/components/schemas/Layer"}}
         omitted: {type: object, description: "With `most`: how many `overrides`, `bans` and `grants` are left out.", additionalProperties: {type: integer}}
         dropped: &dropped {type: array, description: "Only in the response to an edit: about the first 100 settings that it has removed.", items: {type: string}}
         warnings: &editWarnings {type: array, description: "Only in the response to an edit: why it may not have the intended effect.", items: {type: string}}
-    Override:
+    KeyOverride: # a Java class named Override would hide the annotation
       type: object
       required: [key, version, origin]
       properties:
@@ -1765,10 +1729,11 @@ components:
 
     Top:
       type: object
-      required: [limit, keys, shadow_keys]
+      description: With `by=checks`, it has no `shadow_keys`.
+      required: [limit, keys]
       properties:
         limit: {type: string}
-        keys: {type: array, items: {$ref: "#/components/schemas/DeniedKey"}}
+        keys: {type: array, items: {$ref: "#/components/schemas/TopKey"}}
         shadow_keys: &shadowKeys
           type: array
           description: The keys that would have been denied most without shadow mode.
@@ -1778,26 +1743,17 @@ components:
     DeniedKey:
       type: object
       required: [limit, key, denied]
-      properties:
+      properties: &deniedKey
         limit: {type: string}
         key: {type: string, description: "The key, or its digest if the limit is secret."}
         denied: {type: integer, format: int64, description: Lower bound of its denials.}
-    Busiest:
+    TopKey:
       type: object
-      description: The response with `by=checks`.
-      required: [limit, keys]
+      description: It has `denied` or `checks`, as `by` says.
+      required: [limit, key]
       properties:
-        limit: {type: string}
-        keys:
-          type: array
-          items:
-            type: object
-            required: [limit, key, checks]
-            properties:
-              limit: {type: string}
-              key: {type: string}
-              checks: {type: integer, format: int64, description: An estimate if there are many keys or checks.}
-        missing: *missing
+        <<: *deniedKey
+        checks: {type: integer, format: int64, description: An estimate if there are many keys or checks.}
     FeedPage:
       type: object
       required: [events, next_cursor, more, complete, gaps, begins]
