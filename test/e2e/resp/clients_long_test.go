@@ -7,15 +7,18 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/tokenring/tokenring/test/internal/packages"
 	"github.com/tokenring/tokenring/test/support/harness"
 	"github.com/tokenring/tokenring/test/support/testneed"
 	"github.com/tokenring/tokenring/test/support/wait"
 )
 
-// Case 40 with the clients of Debian. Each script asks as a plain client, in a transaction, and ten times as a cluster client.
+// Case 40 with the clients of Debian, or the newest ones of TEST_LIBRARIES.
+// Each script asks as a plain client, in a transaction, and ten times as a cluster client.
 func TestClientsOfDebian(t *testing.T) {
 	host, port, _ := net.SplitHostPort(harness.Start(t, config(3)).Nodes()[0].RESP)
 	for name, c := range map[string]struct {
@@ -23,18 +26,23 @@ func TestClientsOfDebian(t *testing.T) {
 		answers int
 	}{
 		"redis-tools":   {[]string{"sh", "testdata/client.sh"}, 3},
-		"python3-redis": {[]string{"/usr/bin/python3", "testdata/client.py"}, 12},
+		"python3-redis": {[]string{"python3", "testdata/client.py"}, 12},
 		"node-redis":    {[]string{"node", "testdata/client.js"}, 12},
 		"php-redis":     {[]string{"php", "testdata/client.php"}, 12},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if _, err := os.Stat("/usr/share/doc/" + name); err != nil {
+			program, modules := c.command[0], "/usr/share/nodejs"
+			if newest := os.Getenv("TEST_LIBRARIES"); newest != "" && program == "node" {
+				modules = filepath.Join(newest, "node_modules")
+			} else if program == "python3" {
+				program = packages.Python(t, "redis")
+			} else if _, err := os.Stat("/usr/share/doc/" + name); err != nil {
 				testneed.Missing(t, "the Debian package %s", name)
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), harness.Slow)
 			defer cancel()
-			cmd := exec.CommandContext(ctx, testneed.Program(t, c.command[0]), c.command[1], host, port)
-			cmd.Env, cmd.Stderr = append(os.Environ(), "NODE_PATH=/usr/share/nodejs"), t.Output()
+			cmd := exec.CommandContext(ctx, testneed.Program(t, program), c.command[1], host, port)
+			cmd.Env, cmd.Stderr = append(os.Environ(), "NODE_PATH="+modules), t.Output()
 			if got, err := cmd.Output(); err != nil || string(got) != strings.Repeat("0,16,15,-1,2\n", c.answers) {
 				t.Errorf("%v:\n%s", err, got)
 			}

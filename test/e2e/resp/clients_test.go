@@ -76,6 +76,7 @@ func TestClusterClientAtOneAddress(t *testing.T) {
 }
 
 // Debian has none of these clients, or older releases. So the test sends what they send when they connect.
+// TestNewestClients runs the libraries themselves.
 func TestHandshakes(t *testing.T) {
 	n := harness.Start(t, config(1)).Nodes()[0]
 	const hello = " -> {'server' 'redis' 'version' '7.…' 'proto' 3 'id' … 'mode' 'standalone' 'role' 'master' 'modules' []}"

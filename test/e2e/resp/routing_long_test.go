@@ -6,7 +6,6 @@ import (
 	"bufio"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"testing"
 	"time"
@@ -14,8 +13,8 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/rueidis"
 
+	"github.com/tokenring/tokenring/test/internal/packages"
 	"github.com/tokenring/tokenring/test/support/harness"
-	"github.com/tokenring/tokenring/test/support/testneed"
 	"github.com/tokenring/tokenring/test/support/wait"
 )
 
@@ -44,10 +43,7 @@ var clusterClients = map[string]func(t *testing.T, addrs []string) throttler{
 		}
 	},
 	"redis-py": func(t *testing.T, addrs []string) throttler {
-		if _, err := os.Stat("/usr/share/doc/python3-redis"); err != nil {
-			testneed.Missing(t, "the Debian package python3-redis")
-		}
-		cmd := exec.CommandContext(t.Context(), "/usr/bin/python3", append([]string{"testdata/routing.py"}, addrs...)...)
+		cmd := exec.CommandContext(t.Context(), packages.Python(t, "redis"), append([]string{"testdata/routing.py"}, addrs...)...)
 		cmd.Stderr = t.Output()
 		in, errIn := cmd.StdinPipe()
 		out, errOut := cmd.StdoutPipe()
