@@ -48,11 +48,12 @@ var elsewhere = map[string]string{
 	"sudo systemctl":        "TestProductionPage",
 	"sudo tokenring rename": "TestProductionPage",
 	"$ tokenring gaps":      "TestGapIsClosed",
-	"tokenring probe":       "TestProbesOfTheManual TestGuideProbesARoute TestGuideInGo",
+	"tokenring probe":       "TestProbesOfTheManual TestGuideProbesARoute TestGuideInGo TestSpringBoot",
 	"helm install":          "TestInstallCommand",
 	"helm upgrade":          "TestGuide",
 	"kubectl delete":        "TestGuide",
 	"kubectl apply":         "TestMigration",
+	"openapi-generator-cli": "TestGeneratedClients",
 	examplePage:             "TestMakeExample",
 
 	`export TOKENRING_CA="$PWD/callers/`: "TestProductionClients",

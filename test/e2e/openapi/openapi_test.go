@@ -99,18 +99,27 @@ func TestValidationFindsDifferences(t *testing.T) {
 	}
 }
 
-func TestEveryOperation(t *testing.T) {
-	t.Parallel()
-	c := withLimits()
+func (s *session) waitReady() {
+	wait.For(s.t, harness.Slow, "the node to be ready", func() bool { return s.node.Ready() == "" })
+}
+
+// startWithAllRoutes returns a ready node that has each optional feature of the document.
+func startWithAllRoutes(t *testing.T, file string) *session {
+	c := embedded.Config{Limits: must(limits.Parse([]byte(file), limits.Allow))}
 	headers := envoy.Headers{Limit: "RateLimit-Limit", Remaining: "RateLimit-Remaining", Reset: "RateLimit-Reset"}
 	c.Envoy = &envoy.Config{ResponseHeaders: headers, RequestHeaders: headers, Metadata: true}
 	c.Keyring = must(members.ParseKeyring([]byte(oldKey)))
 	c.Tokens = must(identity.ParseTokens([]byte(strings.Replace(tokensFile, "anonymous: false", "anonymous: true", 1))))
 	s := start(t, c)
 	s.node.Envoy().SetRules(must(rules.New([]*rules.Domain{must(rules.Parse("shop.yaml", []byte(rulesFile)))}, false)))
-	wait.For(t, harness.Slow, "the node to be ready", func() bool { return s.node.Ready() == "" })
+	s.waitReady()
 	s.admin.token = adminToken
+	return s
+}
 
+func TestEveryOperation(t *testing.T) {
+	t.Parallel()
+	s := startWithAllRoutes(t, limitsFile)
 	checks(s.client)
 	pauses(s.client)
 	badChecks(s.client)
