@@ -43,6 +43,8 @@ type exchange struct {
 	passed       bool              // the request came through a proxy that did not set that header
 	sent         admission.Headers // the request headers; owned by fasthttp
 
+	ignoresPrefer bool // it is a batch without the query preferEach
+
 	reply
 
 	recorded int // refused checks of this request that were reported to the refusal monitor
@@ -175,7 +177,7 @@ func (s *Server) check(x *exchange) error {
 	if res.Err != nil {
 		return res.Err
 	}
-	if err := s.releaseAbandoned(x, res.Lease); err != nil {
+	if err := s.releaseAbandoned(x, res.Lease, x.checks, x.answers); err != nil {
 		return err
 	}
 	s.writeDecision(x, &res)
@@ -206,12 +208,12 @@ func (s *Server) decide(x *exchange, client identity.Client) request.Response {
 
 // writeDecision writes the rate limit headers, the JSON body and the status of a decided check.
 func (s *Server) writeDecision(x *exchange, res *request.Response) {
-	x.headers.AddLimits(res, x.fields.Charge)
-	s.addHint(x)
-	x.out = request.AppendResponse(x.out, res)
-	if x.prefers(preferDetails) {
-		x.out = appendDetails(x.out, res)
+	form := x.preferredForm()
+	x.appendDecision(form, res, x.fields.Charge)
+	if !form.inlineHeaders {
+		x.headers.AddLimits(res, x.fields.Charge)
 	}
+	s.addHint(x)
 	x.out = append(x.out, '\n')
 	// A denied charge gets status 200: its tokens were taken anyway, and clients would retry after a 429.
 	if !res.Allowed && !x.fields.Charge {
@@ -254,80 +256,9 @@ func (s *Server) refused(x *exchange, check *request.Request, err error) {
 	}
 }
 
-// refusedBatch records the checks of a batch from an unauthorized sender. It does not decode a large body, so that such
-// a sender causes no more work than with a single check.
-func (s *Server) refusedBatch(x *exchange, refusal error) {
-	if len(x.body) > maxCheckBody {
-		s.refused(x, nil, refusal)
-	} else if d, err := newDecoder(x.body); err == nil {
-		_ = d.checks(&x.fields, func(error) { s.refused(x, &x.fields.Request, refusal) }) // the response is the refusal in any case
-	}
-}
-
 // challenge adds the header that requests a token.
 func (r *reply) challenge() {
 	r.headers.Add(headerAuthenticate, "Bearer")
-}
-
-func (s *Server) postChecks(x *exchange) error {
-	if err := x.acceptBody(maxChecksBody); err != nil {
-		return err
-	}
-	client, err := s.admit(x)
-	if err != nil {
-		s.refusedBatch(x, err)
-		return err
-	}
-	turn, err := s.gate.Wait(x.ctx, x.peer, len(x.body))
-	defer turn.End()
-	if err != nil {
-		return err
-	}
-	d, err := newDecoder(x.body)
-	if err != nil {
-		return err
-	}
-	err = d.checks(&x.fields, func(wrong error) {
-		if wrong == nil {
-			x.checks, wrong = x.fields.AppendItemized(x.checks, client)
-		}
-		if wrong != nil {
-			x.span.Rejected(wrong)
-			s.refused(x, &x.fields.Request, wrong)
-		}
-		x.wrong = append(x.wrong, wrong)
-	})
-	if err != nil {
-		return err
-	}
-	if len(x.checks) > 0 {
-		x.answers = append(x.answers, make([]node.Answer, len(x.checks))...)
-		s.gate.Decide(x.ctx, client, turn.Waited, x.checks, x.answers)
-	}
-	x.results()
-	return nil
-}
-
-// results writes one result for each entry of a batch, in order: the answer, or what is wrong with the entry.
-func (x *exchange) results() {
-	x.out = append(x.out, `{"results":[`...)
-	next := 0
-	for i, err := range x.wrong {
-		if i > 0 {
-			x.out = append(x.out, ',')
-		}
-		if err == nil {
-			res, parts := request.FirstResponse(x.checks[next:], x.answers[next:])
-			next += parts
-			err = res.Err
-			if err == nil {
-				x.out = request.AppendResponse(x.out, &res)
-				continue
-			}
-		}
-		x.out = request.AppendError(x.out, request.AsError(err))
-	}
-	x.out = append(x.out, "]}\n"...)
 }
 
 func (s *Server) health(x *exchange) error {

@@ -10,6 +10,7 @@ import (
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
 	"github.com/tokenring/tokenring/transport/internal/admission"
+	"github.com/tokenring/tokenring/transport/internal/headers"
 	"github.com/tokenring/tokenring/transport/internal/nonblock"
 	"github.com/tokenring/tokenring/transport/request"
 )
@@ -21,10 +22,14 @@ const (
 	preferRelease = "release-on-close"
 	preferDrop    = "drop-on-close"
 	preferHints   = "hints"
+	preferInline  = "inline-headers"
 )
 
 // prefers reports whether the request names a preference.
 func (x *exchange) prefers(name string) bool {
+	if x.ignoresPrefer {
+		return false
+	}
 	for _, list := range x.sent.PeekAll("Prefer") {
 		for item := range bytes.SplitSeq(list, []byte(",")) {
 			if bytes.EqualFold(bytes.TrimSpace(item), []byte(name)) {
@@ -33,6 +38,39 @@ func (x *exchange) prefers(name string) bool {
 		}
 	}
 	return false
+}
+
+// A form says what the JSON of a decision has beside its usual fields.
+type form struct{ details, inlineHeaders bool }
+
+func (x *exchange) preferredForm() form {
+	return form{x.prefers(preferDetails), x.prefers(preferInline)}
+}
+
+// appendDecision adds the JSON of a decided check to the body. It uses x.headers as a buffer, so those must be empty.
+func (x *exchange) appendDecision(f form, res *request.Response, charged bool) {
+	x.out = request.AppendResponse(x.out, res)
+	if f.details {
+		x.out = appendDetails(x.out, res)
+	}
+	if f.inlineHeaders {
+		x.headers.AddLimits(res, charged)
+		x.out = appendHeaders(x.out, &x.headers)
+		x.headers = x.headers.Emptied()
+	}
+}
+
+// appendHeaders adds to the JSON of a response the headers that its caller passes on to a client.
+func appendHeaders(b []byte, list *headers.List) []byte {
+	b = append(b[:len(b)-1], `,"headers":{`...) // in place of the closing brace
+	for name, value := range list.All() {
+		if string(name) == "X-RateLimit-Lease" { // with which that client could release its own slot
+			continue
+		}
+		b = append(request.AppendString(b, string(name)), ':')
+		b = append(request.AppendString(b, string(value)), ',')
+	}
+	return append(bytes.TrimSuffix(b, []byte(",")), "}}"...)
 }
 
 // appendDetails adds to the JSON of a response what a client needs to fail over, to renew a lease, to pace itself and to
@@ -101,13 +139,13 @@ type refunder interface {
 
 // releaseAbandoned releases the slot and refunds the tokens of a check whose caller has disconnected, as after a stall of this node.
 // Nobody else knows the lease. It returns an error, so that a caller which has only half-closed the connection does not proceed.
-func (s *Server) releaseAbandoned(x *exchange, lease string) error {
+func (s *Server) releaseAbandoned(x *exchange, lease string, checks []node.Check, answers []node.Answer) error {
 	if lease == "" || !x.isAbandoned(preferRelease) {
 		return nil
 	}
 	_ = s.gate.Lease(x.ctx, bucket.OpRelease, lease) // it fails only if the lease has ended already
 	if s.refunder != nil {
-		s.refunder.Refund(x.ctx, x.checks, x.answers)
+		s.refunder.Refund(x.ctx, checks, answers)
 	}
 	return request.Invalid("the connection was closed before the response, so the slot is released: " +
 		"expected an open connection with Prefer: " + preferRelease)

@@ -210,6 +210,8 @@ paths:
       description: |
         The checks are independent, and those of one bucket are decided in order. An invalid check gets an `error` in
         its result, but an unknown field fails the whole request.
+
+        Tokenring's client libraries add the query `prefer=each`, which applies their header `Prefer` to each check.
       parameters: [*forwardedFor, *traceparent, *tracestate]
       requestBody:
         required: true
@@ -1022,6 +1024,7 @@ components:
         `release-on-close`, a check with a slot is undone if the connection was closed before the response. With `drop-on-close`, nothing
         is taken if it was closed before the check. With `hints`, the response has the
         header `X-RateLimit-Hint: key-names-limit` if the check names no limit and its key is the name of one.
+        `inline-headers` moves the rate limit headers into the field `headers`.
       schema: {type: string}
     Traceparent:
       name: traceparent
@@ -1270,6 +1273,7 @@ components:
           description: One result for each of `limits`, in order.
         repeatable: {type: boolean, description: "With `Prefer: details`: whether such a take may be sent again after a lost response."}
         can_pause: {type: boolean, description: "With `Prefer: details`: true if one of the limits can be paused, and otherwise absent."}
+        headers: {type: object, additionalProperties: {type: string}, description: "With `Prefer: inline-headers`: the rate limit headers."}
         hold_ms: {type: integer, format: int64, description: "With `Prefer: details` and a lease: milliseconds after which it expires unless it is renewed."}
         fill_time_ms: {type: integer, format: int64, description: "With `Prefer: details` and a rate that refills: milliseconds in which an empty bucket fills."}
         fill_times_ms:
