@@ -62,7 +62,7 @@ example: build ## Starts the example application, with plans, a login and invoic
 TEST_BINARY := $(CURDIR)/bin/test/tokenring
 TEST = TEST_BINARY='$(TEST_BINARY)' go test -vet=off
 # The packages of -whole download tools. The first ones in SYSTEM take longest. make test-containers runs those of compose.
-SIDE_BY_SIDE = TEST_BINARY='$(TEST_BINARY)' go run ./test/internal/testrun $(TEST_JSON) -whole '/(dist|released)$$' -alone 'Million|MemoryOfWaitingBatches'
+SIDE_BY_SIDE = TEST_BINARY='$(TEST_BINARY)' go run ./test/internal/testrun $(TEST_JSON) -whole '/(dist|released)$$' -alone 'Million|MemoryOfWaitingBatches|WorkersShareAVendor'
 SYSTEM = ./test/e2e/nemesis ./test/e2e/dist ./test/upgrade $(shell go list ./test/... | grep -vE '/(simulation(/repeatable)?|compose)$$')
 # Go caches the results of the simulation and of unit tests while their code is unchanged, unless SEED is set, which may be
 # "fresh". The system tests and the simulation with the race detector always run, since they explore other schedules each time.
@@ -130,10 +130,18 @@ test-simulation-race:
 	SEED=1001 go run ./test/internal/race $(TEST_JSON) -count=1 -timeout 2h -run 'Once|Broken' ./test/simulation -args -seeds $(RACE_SEEDS)
 
 .PHONY: test-current
-test-current: test-proxies ## Tests Envoy and Traefik, and the other gateways and the clients with Debian's newest versions; needs root
+test-current: test-proxies test-libraries ## Tests the newest gateways and libraries; needs root
 	@test/scripts/current.sh install
 	@go mod download
-	@test/scripts/current.sh run env $(SIDE_BY_SIDE) $(LONG) -files '/(gateways/|clients/|manual/example)' $(ARGS) ./test/e2e/gateways ./test/e2e/clients ./test/e2e/manual
+	@test/scripts/current.sh run env $(SIDE_BY_SIDE) $(LONG) $(ARGS) ./test/e2e/gateways
+
+.PHONY: test-libraries
+test-libraries: test-downloads
+	@test/scripts/deps.sh
+	@test/scripts/deps.sh clients
+	@libraries=$$(test/scripts/libraries.sh) && TEST_LIBRARIES="$$libraries" PATH="$$libraries/bin:$$PATH" CI=true \
+		$(SIDE_BY_SIDE) $(LONG),current -files '/(libraries/|clients/|resp/|openapi/|manual/(clients|example|make))' $(ARGS) \
+		$(addprefix ./test/e2e/,libraries clients resp openapi manual)
 
 .PHONY: test-proxies
 test-proxies: test-binary reference-server
@@ -261,7 +269,7 @@ profile: build ## Records a CPU profile under load, in bin/cpu.pprof: a minute
 	@test/scripts/profile.sh
 
 .PHONY: compare
-compare: ## Measures against other limiters and draws docs/latency.svg, then runs make speed unless ARGS is set: 45 minutes
+compare: ## Measures against other limiters and draws docs/latency.svg, then runs make speed unless ARGS is set: an hour
 	@test/scripts/deps.sh
 	@test/compare/run.sh -out bin/compare.md -chart docs/latency.svg $(ARGS)
 	$(if $(ARGS),,@$(MAKE) --no-print-directory speed)

@@ -1,12 +1,14 @@
 #!/usr/bin/env bash
-# Keeps a Debian unstable in the user's cache directory, for tests against the newest gateways, languages and frameworks.
+# Keeps a Debian unstable in the user's cache directory, for tests against the newest nginx, Caddy and HAProxy.
 #
 #	current.sh install       installs or updates it, and prints the versions
-#	current.sh run COMMAND   runs a command there, with the current directory, /tmp, Go and Go's caches of the host
+#	current.sh run COMMAND   runs a command there, with the current directory, /tmp, Go and Go's caches of the host,
+#	                         and what libraries.sh has installed
 set -euo pipefail
 
 home=${XDG_CACHE_HOME:-$HOME/.cache}/tokenring/current
 root=$home/root
+libraries=$(dirname "$home")/libraries
 
 fail() {
 	echo "test-current: $*" >&2
@@ -29,9 +31,9 @@ inside() { # command
 			mount --rbind "$1" "$0$1"
 			shift
 		done
-		exec chroot "$0" "${@:2}"' "$root" /dev /proc /sys /tmp "$PWD" "${shared[@]}" -- \
+		exec chroot "$0" "${@:2}"' "$root" /dev /proc /sys /tmp "$PWD" "$libraries" "${shared[@]}" -- \
 		env --chdir="$PWD" -u PYTHONPATH -u PYTHONHOME -u NODE_PATH -u TMPDIR LC_ALL=C.UTF-8 \
-		PATH="/usr/sbin:/usr/bin:$(go env GOROOT)/bin" GOCACHE="$(go env GOCACHE)" GOMODCACHE="$(go env GOMODCACHE)" \
+		TEST_LIBRARIES="$libraries" PATH="$libraries/bin:/usr/sbin:/usr/bin:$(go env GOROOT)/bin" GOCACHE="$(go env GOCACHE)" GOMODCACHE="$(go env GOMODCACHE)" \
 		GOPROXY="$(go env GOPROXY)" GOSUMDB="$(go env GOSUMDB)" "$@"
 }
 
@@ -57,8 +59,8 @@ configure() { # mirror
 	[ ! -d /etc/apt/mirrors ] || cp -r /etc/apt/mirrors "$root/etc/apt"
 	download_settings >"$root/etc/apt/apt.conf.d/99mmdebstrap"
 	printf 'deb %s %s main\n' "$1" unstable "$1" experimental >"$root/etc/apt/sources.list"
-	# Unstable stays on an older long-term release of these two.
-	printf 'Package: haproxy python3-django\nPin: release a=experimental\nPin-Priority: 500\n' >"$root/etc/apt/preferences"
+	# Unstable stays on an older long-term release of HAProxy.
+	printf 'Package: haproxy\nPin: release a=experimental\nPin-Priority: 500\n' >"$root/etc/apt/preferences"
 	printf '#!/bin/sh\nexit 101 # start no services\n' >"$root/usr/sbin/policy-rc.d"
 	chmod +x "$root/usr/sbin/policy-rc.d"
 }
@@ -78,9 +80,8 @@ install() {
 		apt-get -qq update --error-on=any
 		apt-get -qq full-upgrade --autoremove --no-install-recommends ca-certificates curl git make
 		test/scripts/deps.sh
-		test/scripts/deps.sh clients
 		apt-get clean' >"$home/install.log" || fail "the installation has failed: see $home/install.log"
-	inside dpkg-query --show haproxy nginx caddy python3 python3-{django,fastapi,flask} nodejs node-express
+	inside dpkg-query --show haproxy nginx caddy
 	haproxy=$(inside dpkg-query --show --showformat '${Version}' haproxy)
 	dpkg --compare-versions "$haproxy" ge 3.3 || fail "the mirror has HAProxy $haproxy: expected 3.3 or later"
 }

@@ -4,11 +4,11 @@ package manual
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 
 	"github.com/tokenring/tokenring/test/internal/manual"
+	"github.com/tokenring/tokenring/test/internal/packages"
 	"github.com/tokenring/tokenring/test/support/repo"
 	"github.com/tokenring/tokenring/test/support/testneed"
 )
@@ -71,16 +71,8 @@ func TestMakeExample(t *testing.T) {
 	testneed.Namespaces(t)
 	testneed.Program(t, "curl")
 	testneed.Program(t, "make")
-	hasModules := func(python string) bool { return exec.Command(python, "-c", "import flask, h11").Run() == nil }
-	python := "/usr/bin/python3"
-	if !hasModules(python) {
-		python = "python3"
-	}
-	if !hasModules(python) {
-		testneed.Missing(t, "python3 with flask, h11")
-	}
 	shell := newShell(t)
-	shell.Env = append(shell.Env, "python="+python)
+	shell.Env = append(shell.Env, "python="+packages.Python(t, "flask", "h11"))
 	for _, dir := range []string{"docs/example", "transport/client/python/tokenring"} {
 		must(t, os.CopyFS(filepath.Join(shell.Dir, dir), os.DirFS(repo.Path(dir))))
 	}

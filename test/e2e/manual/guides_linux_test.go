@@ -40,6 +40,7 @@ var guides = map[string]string{
 var elsewhere = map[string]string{
 	"docs/recipes.md":       "TestEveryRecipeIsTested",
 	"docs/install.md":       "TestInstallPage TestPackage TestPythonClientIsInstalled TestRecipesWithThePackages TestGoClientIsAdded",
+	"docs/frameworks.md":    "TestHono",
 	"docs/proxy.md":         "TestProxyPage",
 	productionPage:          "TestProductionPage",
 	"README.md":             "TestMakeRun",

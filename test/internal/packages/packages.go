@@ -22,7 +22,40 @@ type Project struct {
 	Python, Node string
 }
 
-const debianModules = "/usr/share/nodejs"
+// newest is the directory into which test/scripts/libraries.sh has installed. Without it, tests use the system's libraries.
+var newest = os.Getenv("TEST_LIBRARIES")
+
+// Libraries returns the directory of the newest libraries, and ends the test if there is none.
+func Libraries(tb testing.TB) string {
+	tb.Helper()
+	if newest == "" {
+		testneed.Missing(tb, "TEST_LIBRARIES, which make test-libraries sets")
+	}
+	return newest
+}
+
+// Newest returns a project with a copy of the packages. It is below the newest libraries, where import and bundlers find them.
+func Newest(tb testing.TB) Project {
+	tb.Helper()
+	dir, err := os.MkdirTemp(Libraries(tb), "project-")
+	if err != nil {
+		tb.Fatal(err)
+	}
+	tb.Cleanup(func() { _ = os.RemoveAll(dir) })
+	for from, to := range map[string]string{"python/tokenring": "site/tokenring", "nodejs": "node_modules/tokenring"} {
+		if err := os.CopyFS(filepath.Join(dir, to), os.DirFS(repo.Path("transport/client", from))); err != nil {
+			tb.Fatal(err)
+		}
+	}
+	return newProject(tb, dir, nil)
+}
+
+func nodeModules() string {
+	if newest != "" {
+		return filepath.Join(newest, "node_modules")
+	}
+	return "/usr/share/nodejs"
+}
 
 // Linked returns a project that uses the source of the packages. modules are further ones that Python needs.
 func Linked(tb testing.TB, dir string, modules ...string) Project {
@@ -73,7 +106,7 @@ func InstallCommand(tb testing.TB, start string) string {
 func OfflinePip(tb testing.TB, names ...string) []string {
 	tb.Helper()
 	names = append([]string{"h11", "setuptools", "wheel"}, names...)
-	interpreter, wheels := python(tb, append([]string{"ensurepip"}, names...)), tb.TempDir()
+	interpreter, wheels := Python(tb, append([]string{"ensurepip"}, names...)...), tb.TempDir()
 	args := append([]string{repo.Path("test/internal/packages/wheels.py"), wheels}, names...)
 	if out, err := exec.Command(interpreter, args...).CombinedOutput(); err != nil {
 		tb.Fatalf("make wheels of %q: %v\n%s", names, err, out)
@@ -86,10 +119,10 @@ func OfflinePip(tb testing.TB, names ...string) []string {
 	}
 }
 
-// NeedExpress ends the test unless Debian's Express is installed.
+// NeedExpress ends the test unless Express is installed.
 func NeedExpress(tb testing.TB) {
 	tb.Helper()
-	if _, err := os.Stat(filepath.Join(debianModules, "express")); err != nil {
+	if _, err := os.Stat(filepath.Join(nodeModules(), "express")); err != nil {
 		testneed.Missing(tb, "node-express")
 	}
 }
@@ -121,19 +154,23 @@ func pathWith(program string) string {
 
 func newProject(tb testing.TB, dir string, modules []string) Project {
 	tb.Helper()
-	p := Project{Dir: dir, Python: python(tb, append(modules, "h11")), Node: testneed.Program(tb, "node")}
+	p := Project{Dir: dir, Python: Python(tb, append(modules, "h11")...), Node: testneed.Program(tb, "node")}
 	p.Env = []string{
 		pathWith(p.Python),
-		"PYTHONPATH=" + filepath.Join(dir, "site"), "PYTHONDONTWRITEBYTECODE=1", "NODE_PATH=" + debianModules,
+		"PYTHONPATH=" + filepath.Join(dir, "site"), "PYTHONDONTWRITEBYTECODE=1", "NODE_PATH=" + nodeModules(),
 	}
 	return p
 }
 
-// python returns an interpreter that has the modules. The one on the path may not see the system's packages.
-func python(tb testing.TB, modules []string) string {
+// Python returns an interpreter that has the modules. The one on the path may not see the system's packages.
+func Python(tb testing.TB, modules ...string) string {
 	tb.Helper()
 	const script = "import importlib.util, sys; assert all(map(importlib.util.find_spec, sys.argv[1:])); print(sys.executable, end='')"
-	for _, name := range []string{"/usr/bin/python3", "python3"} {
+	candidates := []string{"/usr/bin/python3", "python3"}
+	if newest != "" {
+		candidates = []string{filepath.Join(newest, "bin/python3")}
+	}
+	for _, name := range candidates {
 		if path, err := exec.Command(name, append([]string{"-c", script}, modules...)...).Output(); err == nil {
 			return string(path)
 		}
