@@ -42,6 +42,7 @@ declare module "node:http" {
   export interface ClientRequest {
     socket: Socket | null;
     reusedSocket: boolean;
+    hasHeader(name: string): boolean;
     on(event: "error", listener: (error: Error) => void): void;
     on(event: "socket", listener: (socket: Socket) => void): void;
     on(event: "response", listener: (response: IncomingMessage) => void): void;

@@ -375,3 +375,40 @@ test("withRateLimit holds a slot until the body ends or the client leaves", asyn
   }
   for (const method of ["HEAD", "HEAD"]) assert.equal((await limited(request({ method }))).status, 200);
 });
+
+test("the checks of one turn share a request and keep their headers, unless they are traced", async (t) => {
+  const http = createRequire(`${process.cwd()}/`)("node:http"), send = http.request;
+  for (const [added, requests] of [[{}, 2], [{ traceparent: "00" }, 4]]) {
+    const { mock } = t.mock.method(http, "request", (options) => send({ ...options, headers: { ...options.headers, ...added } }));
+    const own = new Client({ urls, timeout: 60000 }), check = (cost) => own.check({ limit: "twenty", key: `turn-${requests}-${cost}`, cost });
+    await check(0);
+    const results = await Promise.all([1, 2, 3].map(check));
+    assert.deepEqual(results.map((result) => result.headers["X-RateLimit-Remaining"]), ["19", "18", "17"]);
+    assert.equal(mock.calls.filter((call) => call.arguments[0].method === "POST").length, requests);
+    mock.restore();
+  }
+  assert.equal((await client.check({ limit: "one", key: "js-lease" })).headers["X-RateLimit-Lease"], undefined);
+});
+
+test("a check that gives up leaves its batch: unsent it is left out, and sent it is undone", async () => {
+  const { Batches } = createRequire(`${process.cwd()}/`)("./node_modules/tokenring/lib/batches.js");
+  const carriers = [], undone = [];
+  const batches = new Batches({
+    send({ body }) {
+      const carrier = { body, close: () => carrier.end() };
+      carrier.ended = new Promise((resolve) => (carrier.end = resolve));
+      carriers.push(carrier);
+      return carrier;
+    },
+  });
+  batches.supported = true;
+  const [first, second, third] = ["1", "2", "3"].map((body) => batches.send({ body, headers: {}, ifLate: (late) => undone.push(late.reply.body) }));
+  batches.flush();
+  first.close();
+  assert.deepEqual(carriers.map(({ body }) => body), ['{"checks":[1,2,3]}', '{"checks":[2,3]}']);
+  carriers[1].sent = true;
+  second.close();
+  Object.assign(carriers[1], { reply: { status: 200, body: { results: [{ key: "2" }, { key: "3" }] } } }).end();
+  await third.ended;
+  assert.deepEqual([undone, third.reply.body], [[{ key: "2" }], { key: "3" }]);
+});

@@ -812,7 +812,7 @@ class Fake(unittest.TestCase):
     def test_late_response_is_not_read(self):
         """The response arrives at the moment at which the call has handed its exchange over, to be refunded."""
         from tokenring._threads import Runner
-        for status, body in (200, b'{"allowed":true}'), (400, b'{"error":{"code":"invalid_argument","message":"closed"}}'):
+        for status, body in (200, {"allowed": True}), (400, {"error": {"code": "invalid_argument", "message": "closed"}}):
             def respond(runner, step):
                 if step.resumes:
                     step.steps.gi_frame.f_locals["exchange"].outcome = Response(status, [], body)
@@ -862,6 +862,27 @@ class Fake(unittest.TestCase):
             routes.limit("api")(lambda: "served")
         with self.assertRaisesRegex(RuntimeError, "init_app"):
             TestClient(forgetful).get("/")
+
+
+class Batches(unittest.IsolatedAsyncioTestCase):
+    async def test_cancelled_check_does_not_count(self):
+        """It is cancelled while its batch is sent. Its neighbours get their verdicts."""
+        loop, requests = asyncio.get_running_loop(), []
+        send = loop.sock_sendall
+
+        async def send_and_cancel(sock, data):
+            requests.append(data)
+            checks[1].cancel()
+            while not checks[1].done():
+                await asyncio.sleep(0)
+            await send(sock, data)
+
+        async with tokenring.AsyncClient(URL, timeout=60, on_failure="deny") as client:
+            await client.check("tokens", "batch", cost=0)
+            with mock.patch.object(loop, "sock_sendall", send_and_cancel):
+                checks = [asyncio.create_task(client.check("tokens", "batch", cost=cost)) for cost in (1, 2, 4)]
+                self.assertEqual([(await checks[0]).used, (await checks[2]).used, len(requests)], [1, 7, 1])
+        self.assertEqual(limiter.check("tokens", "batch", cost=0).used, 5)
 
 
 class EventHooks(unittest.TestCase):

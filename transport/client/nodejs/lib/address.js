@@ -26,6 +26,8 @@ class Proxies {
    * @param {string} peer the other end of the connection @param {string} forwarded the value of the header
    */
   key(peer, forwarded) {
+    const dotted = peer.replace(/^::ffff:/, "");
+    if (!forwarded && isIPv4(dotted)) return dotted; // the usual case needs no parsing
     let client = entryOf(peer || "127.0.0.1"); // a Unix socket is on this machine
     if (!client) return peer;
     if (forwarded && this.trusts(client)) {

@@ -3,13 +3,15 @@
 
 const { fits } = require("./check");
 const { Refused, Unavailable, invalid } = require("./errors");
-const { objectOf, parse } = require("./http");
+const { objectOf } = require("./http");
 const { TIMED_OUT, describe } = require("./nodes");
 
 /** @typedef {import("./nodes").Node} Node */
 /** @typedef {import("./http").Exchange} Exchange */
-/** @typedef {import("./http").Request & {ifLate?: (exchange: Exchange) => unknown}} Request ifLate takes over an exchange that has timed out */
-/** @typedef {{body: Record<string, unknown>, reply: import("./http").Reply}} Answer */
+/**
+ * ifLate gets an exchange whose caller has given up: with drops at once, and otherwise if its batch gets a reply all the same.
+ * @typedef {import("./http").Request & {drops?: boolean, ifLate?: (exchange: Exchange) => unknown}} Request
+ */
 
 const MAX_BODY = 64 << 10; // bytes that a node reads
 
@@ -61,7 +63,7 @@ class Attempts {
 
   /**
    * Sends a request to the next node. It gives null if that node has failed, and then moves on.
-   * @param {Request} request @returns {Promise<Answer | null>}
+   * @param {Request} request @returns {Promise<import("./http").Reply | null>}
    */
   async send(request) {
     const { body } = request;
@@ -69,13 +71,13 @@ class Attempts {
     const [node] = this.left;
     const needsProbe = !node.up && this.left.length > 1 && !this.postponed.includes(node);
     if (needsProbe && !(await this.probe(node))) return null;
-    const exchange = node.endpoint.send(request, false);
+    const exchange = node.batches.send(request);
     await this.wait(node, exchange);
     if (exchange.reply) return this.read(node, request, exchange.reply);
     const trouble = describe(exchange), { sent } = exchange;
-    if (exchange.error === undefined && exchange.sent && request.ifLate) {
+    if (exchange.error === undefined && exchange.sent && request.drops) {
       exchange.stopSending();
-      request.ifLate(exchange);
+      request.ifLate?.(exchange);
     } else {
       exchange.close();
     }
@@ -111,7 +113,7 @@ class Attempts {
    */
   async wait(node, exchange) {
     await this.timer.wait(exchange.ended, this.quarter());
-    if (this.left.slice(1).some((other) => other.up !== false)) return;
+    if (exchange.reply || this.left.slice(1).some((other) => other.up !== false)) return;
     while (!exchange.reply && exchange.error === undefined && this.timer.left > 0) {
       this.nodes.overdue(node);
       await this.timer.wait(exchange.ended, this.quarter());
@@ -120,11 +122,10 @@ class Attempts {
 
   /** @param {Node} node @param {Request} request @param {import("./http").Reply} reply */
   read(node, request, reply) {
-    const { status } = reply;
+    const { status, body } = reply;
     if (status === 408) { // the node or this process has stalled, so the request is not to blame
       return this.fail("it gave up reading the request", false);
     }
-    const body = parse(reply.text);
     const refusal = objectOf(body.error);
     const wrongPort = request.body && refusal.code === "not_found";
     if (status >= 400 && status < 500 && refusal.code && !wrongPort) {
@@ -138,7 +139,7 @@ class Attempts {
       return this.fail(`status ${status}, and the response is not from a node's HTTP port${detail}`, status < 300 || status >= 500);
     }
     this.nodes.responded(node);
-    return { body, reply };
+    return reply;
   }
 
   /** @param {string} trouble @param {boolean} lost */

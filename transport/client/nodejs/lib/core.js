@@ -1,7 +1,7 @@
 "use strict";
 // What the client and the middleware share: their state, and the decision about a check.
 //
-//   Client, rateLimit ──> Core ──> Settlements, Leases ──> Sender ──> Attempts ──> Nodes
+//   Client, rateLimit ──> Core ──> Settlements, Leases ──> Sender ──> Attempts ──> Nodes ──> Batches
 //                         policy                           queue      failover     health, breaker
 //
 // wait() runs a Waiter, which checks through Core. Turns orders the waiters after a denial, and Pacer delays them in an outage.
@@ -9,7 +9,6 @@
 const { Cancellations } = require("./cancellations");
 const { degradedResult, resultOf } = require("./check");
 const { Unavailable, wrongType } = require("./errors");
-const { parse } = require("./http");
 const { Leases } = require("./leases");
 const { Pacer } = require("./pacer");
 const { QueueFull, QueueSlow } = require("./queue");
@@ -77,8 +76,7 @@ class Core {
   async check(call, held = false) {
     const paused = this.pauses.holding(call) && (await this.staysHeld(call)) && this.pauses.denial(call);
     if (paused) return { decision: paused, result: degradedResult(paused) };
-    // A client that fails closed refuses the request if its check is late, so that check must not count.
-    const retracts = this.onFailure !== "allow" && call.changes();
+    const retracts = (held || this.onFailure !== "allow") && call.changes();
     const timer = new Timer(this.sender.settings.timeout);
     const returns = this.returns.size > 0 ? call.limits.flatMap((_, at) => this.returns.get(call.bucket(at)) ?? []) : [];
     if (returns.length > 0 && !this.sender.nodes.breaker.isOpen) await timer.wait(Promise.all(returns), timer.timeout / 10);
@@ -170,8 +168,9 @@ class Core {
   async undo(call, exchange) {
     await new Timer(LATE_WAIT, true).wait(exchange.ended, LATE_WAIT);
     exchange.close();
-    const decision = /** @type {Decision} */ (parse(exchange.reply?.text ?? ""));
+    const decision = /** @type {Decision} */ (exchange.reply?.body ?? {});
     if (decision.allowed !== true || decision.wait_ms) return; // others already wait behind a reservation
+    if (this.onFailure === "allow" && !decision.lease) return; // its request was served
     this.sender.nodes.breaker.nodeResponded();
     const result = resultOf(decision, {});
     noteTakes(call, decision, result, "yes");

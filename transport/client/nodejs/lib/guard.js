@@ -170,7 +170,8 @@ function callOf(returned, address) {
   };
   const { limit = "default", key, maxWait = 0 } = choice, waitMs = Math.floor(Math.min(duration("maxWait", maxWait), LONGEST_WAIT));
   const keys = Array.isArray(key) ? key.map(keyOf) : keyOf(/** @type {import("../index").Key | null | undefined} */ (key));
-  return new Call({ ...choice, limit, key: keys }, waitMs > 0 ? { max_wait_ms: waitMs } : {});
+  const { cost, plan, anchorDay, dryRun } = choice;
+  return new Call({ limit, key: keys, cost, plan, anchorDay, dryRun }, waitMs > 0 ? { max_wait_ms: waitMs } : {});
 }
 
 module.exports = { FORGEABLE, Guard, OPTIONS, Refusal, SKIP, denialOf, refusals };

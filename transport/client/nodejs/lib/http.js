@@ -4,7 +4,7 @@
 const { http, https } = require("./builtins");
 const { isIP } = require("./builtins").net;
 
-/** @typedef {{status: number, header: (name: string) => string | null, text: string}} Reply */
+/** @typedef {{status: number, header: (name: string) => string | null, body: Record<string, unknown>}} Reply */
 /** @typedef {{method: string, path: string, headers: Record<string, string>, body?: string}} Request */
 /** @typedef {(url: string, init: RequestInit) => Promise<Response>} Fetch */
 /**
@@ -14,6 +14,7 @@ const { isIP } = require("./builtins").net;
  * @property {Reply} [reply]
  * @property {string} [error]
  * @property {boolean} sent the node may have received the request
+ * @property {boolean} [instrumented] a tracer or the application's fetch has handled the request, and may tie it to its caller
  * @property {() => void} close ends the request
  * @property {() => void} stopSending tells the node that the caller has given up. A response that is on its way can still be read
  */
@@ -49,6 +50,7 @@ function exchangeOf(request, body, secure, background) {
   /** @type {Exchange} */
   const exchange = {
     sent: false,
+    instrumented: request.hasHeader("traceparent"),
     close: () => request.destroy(),
     stopSending() {
       request.socket?.end();
@@ -70,7 +72,7 @@ function exchangeOf(request, body, secure, background) {
           if (text.length > MAX_RESPONSE) request.destroy(new Error("the response is too long"));
         });
         response.on("end", () => {
-          exchange.reply = { status: response.statusCode, text, header: (name) => response.headers[name.toLowerCase()] ?? null };
+          exchange.reply = { status: response.statusCode, body: parse(text), header: (name) => response.headers[name.toLowerCase()] ?? null };
           resolve();
         });
       });
@@ -101,7 +103,7 @@ function endpointWith(base, current) {
           /** @type {RequestInit} */
           const init = { method, headers, body, signal: control.signal, redirect: "error", window: null, cache: "no-store" };
           const response = await current()(base + path, init);
-          exchange.reply = { status: response.status, text: await response.text(), header: (name) => response.headers.get(name) };
+          exchange.reply = { status: response.status, body: parse(await response.text()), header: (name) => response.headers.get(name) };
         } catch (error) {
           const cause = causeOf(error);
           exchange.error = String(cause.message);
@@ -109,7 +111,7 @@ function endpointWith(base, current) {
         }
       }
       /** @type {Exchange} */
-      const exchange = { sent: true, close: abort, stopSending: abort, ended: Promise.resolve().then(run) };
+      const exchange = { sent: true, instrumented: true, close: abort, stopSending: abort, ended: Promise.resolve().then(run) };
       return exchange;
     },
   };
@@ -146,4 +148,4 @@ function parse(text) {
   }
 }
 
-module.exports = { endpointAt, endpointWith, hostOf, objectOf, parse };
+module.exports = { endpointAt, endpointWith, hostOf, objectOf };

@@ -39,7 +39,7 @@ function rateLimit(options) {
       const ended = (/** @type {number | undefined} */ status) => {
         guard.core.returning(call, Promise.all([hold.release(), guard.refund(res, status, result)]));
       };
-      const hasQuota = [result, ...result.results].some((part) => part.period);
+      const hasQuota = result.period || result.results.some((part) => part.period);
       if (hold.lease || counts || hasQuota) followHandler(req, res, ended, hold.lapse);
       return true;
     }

@@ -3,8 +3,9 @@
 
 const { dns } = require("./builtins");
 const { isIP } = require("./builtins").net;
+const { Batches } = require("./batches");
 const { Breaker } = require("./breaker");
-const { endpointAt, endpointWith, hostOf, parse } = require("./http");
+const { endpointAt, endpointWith, hostOf } = require("./http");
 const { Timer, sleep } = require("./timer");
 
 /** @typedef {import("./settings").Settings} Settings */
@@ -19,6 +20,7 @@ class Node {
   constructor(name, endpoint) {
     this.name = name;
     this.endpoint = endpoint;
+    this.batches = new Batches(endpoint);
     /** @type {boolean | undefined} whether its last request has succeeded */
     this.up = undefined;
     this.probeAt = 0;
@@ -126,8 +128,11 @@ class Nodes {
       await timer.wait(Promise.race(lookups), timer.timeout);
       nodes = untried();
     }
+    if (nodes.length === 1) return nodes;
     const now = performance.now(), due = nodes.filter((node) => node.up ?? now >= node.nextTurn);
-    const usable = due.length > 0 ? due : nodes, at = this.turn++ % usable.length;
+    const usable = due.length > 0 ? due : nodes;
+    const gathering = usable.findIndex((node) => node.batches.gathering.size > 0); // a batch has one turn
+    const at = gathering >= 0 ? gathering : this.turn++ % usable.length;
     const [first, ...others] = usable.slice(at).concat(usable.slice(0, at), nodes.filter((node) => !usable.includes(node)));
     first.nextTurn = now + this.timeout;
     return [first, ...others.sort((a, b) => Number(!a.up) - Number(!b.up))];
@@ -230,7 +235,7 @@ class Nodes {
       exchange.close();
       return { trouble, responded: false };
     }
-    const responded = reply.status === 200 || "status" in parse(reply.text); // a node that is not ready still answers checks
+    const responded = reply.status === 200 || "status" in reply.body; // a node that is not ready still answers checks
     if (responded) this.breaker.nodeResponded();
     return { trouble: reply.status === 200 ? "" : `not ready, or not a node's HTTP port: status ${reply.status}`, responded };
   }

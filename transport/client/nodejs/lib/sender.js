@@ -30,6 +30,8 @@ class Sender {
     this.leaseCalls = new Queue(Infinity);
     this.backlog = new Backlog(settings.log);
     this.denials = new Denials();
+    this.checkHeaders = ["", ", release-on-close"].map((release) =>
+      ["", ", drop-on-close"].map((drop) => ({ ...settings.headers, prefer: `details, inline-headers${release}${drop}` })));
   }
 
   /** @returns {Nodes} */
@@ -77,14 +79,16 @@ class Sender {
   }
 
   /**
-   * Sends a call when its turn has come. With held, a node releases the slot if the client has given up. With ifLate, it drops the whole
-   * check then, and if it has applied it already, ifLate gets the exchange. Without learnsDegraded, a degraded response is not remembered.
+   * Sends a call when its turn has come. With held, a node releases the slot if the client has given up. ifLate undoes
+   * what the node has applied nevertheless. Without learnsDegraded, a degraded response is not remembered.
    * @param {Call} call @param {Timer} [timer] @param {boolean} [held] @param {Request["ifLate"]} [ifLate] @param {boolean} [learnsDegraded]
    */
   async inTurn(call, timer = new Timer(this.settings.timeout), held = false, ifLate = undefined, learnsDegraded = true) {
     this.nodes.breaker.admit();
-    const prefer = `details${held ? ", release-on-close" : ""}${ifLate ? ", drop-on-close" : ""}`;
-    const request = { method: "POST", path: "/v1/check", headers: { ...this.settings.headers, prefer }, body: call.json(), ifLate };
+    // A client that fails closed refuses the request if its check is late, so that check must not count.
+    const drops = ifLate !== undefined && this.settings.onFailure !== "allow";
+    const headers = this.checkHeaders[Number(held)][Number(drops)];
+    const request = { method: "POST", path: "/v1/check", headers, body: call.json(), drops, ifLate };
     return (call.settles() ? this.settlements : this.checks).run(timer, async () => {
       const sent = performance.now();
       const verdict = await this.send(call, request, timer);
@@ -112,7 +116,7 @@ class Sender {
       if (attempts.lost === lost) continue;
       if (call.settles()) break;
       // The take is in doubt. A dry run finds out whether it would be denied, and whether its limits allow a repeat.
-      const trial = await attempts.repeat({ ...request, body: call.json({ dry_run: true }), ifLate: undefined }).catch((error) => {
+      const trial = await attempts.repeat({ ...request, body: call.json({ dry_run: true }), drops: false, ifLate: undefined }).catch((error) => {
         if (error instanceof Refused) return null; // by a node that is too old for dry runs
         throw error;
       });
@@ -154,15 +158,21 @@ function pathOf(lease) {
   return `/v1/leases/${encodeURIComponent(lease)}`;
 }
 
-/** @param {import("./attempts").Answer} answer @returns {Verdict} */
-function verdictOf({ body, reply }) {
+/** @param {import("./http").Reply} reply @returns {Verdict} */
+function verdictOf(reply) {
+  const decision = /** @type {Decision} */ (reply.body);
+  return { decision, headers: decision.headers ?? headersOfAnOlderNode(reply) };
+}
+
+/** @param {import("./http").Reply} reply */
+function headersOfAnOlderNode(reply) {
   /** @type {Record<string, string>} */
   const headers = {};
   for (const name of HEADERS) {
     const value = reply.header(name);
     if (value !== null) headers[name] = value;
   }
-  return { decision: /** @type {Decision} */ (body), headers };
+  return headers;
 }
 
 module.exports = { Sender };

@@ -36,6 +36,8 @@ class Proxies:
 
         peer is the other end of the connection, and forwarded the value of the header.
         """
+        if not forwarded and ":" not in peer and peer:  # the usual case needs no parsing
+            return peer
         # A server that has read the peer from a header leaves its port on. A Unix socket is on this machine.
         client = _entry(peer) if peer else IPv4Address("127.0.0.1")
         if client is None:

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from contextlib import asynccontextmanager
 
+from ._batches import Batches, Uncancellable
 from ._check import Call, Costs, Key, Keys, Limits, Result
 from ._errors import Error, RateLimited
 from ._hooks import Choose, EventHooks, Hooks
-from ._http import FAILURES, READ_SIZE, Exchange
 from ._leases import renewal_interval
 from ._pauses import Length, pause_call
 from ._queue import MAX_IN_FLIGHT
@@ -22,21 +21,14 @@ from ._turns import Turns
 from ._wait import Waiter
 
 
-class _Uncancellable(asyncio.Task[T]):
-    """A shield is no help when all tasks are cancelled, as at the end of asyncio.run. The client's timeout bounds this one."""
-
-    def cancel(self, msg: object = None) -> bool:
-        return False
-
-
 class _Loop:
     """What a client keeps for one event loop. The loop would not keep the tasks alive."""
 
-    def __init__(self) -> None:
+    def __init__(self, batches: Batches) -> None:
         self.turns = {lane: asyncio.Semaphore(MAX_IN_FLIGHT) for lane in LANES}
         self.essential: set[asyncio.Task[object]] = set()  # aclose waits for these, and cancels the others
         self.background: set[asyncio.Task[object]] = set()
-        self.exchanges: dict[Exchange, asyncio.Task[None]] = {}
+        self.batches = batches
         self.waiters = Turns()  # one whose loop has stopped must not hold up those of other loops
 
     async def drain(self) -> None:
@@ -160,7 +152,7 @@ class AsyncClient(ClientBase):
 
     async def _finish(self, work: Coroutine[object, object, T], undo: Callable[[T], Awaitable[None]] | None = None) -> T:
         """Runs work to its end even if the caller is cancelled. Its result then goes to undo."""
-        task = self._spawn(work) if undo else self._track(_Uncancellable(work))
+        task = self._spawn(work) if undo else self._track(Uncancellable(work))
 
         async def inherit() -> None:
             try:
@@ -192,7 +184,7 @@ class AsyncClient(ClientBase):
         loop = asyncio.get_running_loop()
         state = self._loops.get(loop)
         if state is None:  # test clients and task queues start a new loop for each call
-            state = self._loops[loop] = _Loop()
+            state = self._loops[loop] = _Loop(Batches(loop, lambda steps: self._spawn(self._run(steps))))
             for other in list(self._loops):
                 if other.is_closed():
                     self._loops.pop(other, None)
@@ -203,7 +195,7 @@ class AsyncClient(ClientBase):
             while True:
                 step = next(steps)
                 if isinstance(step, Await):
-                    await self._advance(step)
+                    await self._loop().batches.advance(step)
                 elif isinstance(step, Sleep) and step.until:
                     await asyncio.wait([asyncio.wrap_future(step.until)], timeout=step.seconds)
                 elif isinstance(step, Sleep):
@@ -221,44 +213,3 @@ class AsyncClient(ClientBase):
             return value
         finally:
             steps.close()
-
-    async def _advance(self, step: Await) -> None:
-        task = self._loop().exchanges.get(step.exchange) or self._start(step.exchange)
-        while not task.done() and (seconds := step.next_slice()):
-            began = time.monotonic()
-            await asyncio.wait([task], timeout=seconds)
-            step.timer.count_slice(began)
-
-    def _start(self, exchange: Exchange) -> asyncio.Task[None]:
-        """Starts the task that has the socket of an exchange. The socket must not be closed while the loop watches it."""
-        exchanges = self._loop().exchanges
-
-        def ended(task: asyncio.Task[None]) -> None:
-            del exchanges[exchange]
-            exchange.close_socket()
-
-        task: asyncio.Task[None]
-        if isinstance(asyncio.current_task(), _Uncancellable):
-            task = _Uncancellable(_transfer(exchange))
-            exchange.cancel = super(_Uncancellable, task).cancel
-        else:
-            task = asyncio.create_task(_transfer(exchange))
-            exchange.cancel = task.cancel
-        exchanges[exchange] = task
-        task.add_done_callback(ended)
-        return task
-
-
-async def _transfer(exchange: Exchange) -> None:
-    loop = asyncio.get_running_loop()
-    try:
-        connection = exchange.connection
-        if not connection.connected:
-            await loop.sock_connect(connection.sock, (exchange.endpoint.ip, exchange.endpoint.port))
-            connection.connected = True
-        while exchange.outcome is None:
-            if data := exchange.output():
-                await loop.sock_sendall(connection.sock, data)
-            exchange.receive(await loop.sock_recv(connection.sock, READ_SIZE))
-    except FAILURES as error:
-        exchange.fail(error)

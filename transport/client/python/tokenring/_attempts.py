@@ -3,31 +3,28 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
 from dataclasses import dataclass
 
 from ._check import Fields
 from ._errors import Refused, Unavailable, invalid
-from ._http import Exchange, Headers, Response
-from ._nodes import TIMED_OUT, Node, Nodes, describe, parse
-from ._steps import Await, Spawn, Steps, Timer
+from ._http import Exchange, Response
+from ._nodes import TIMED_OUT, Node, Nodes, describe
+from ._steps import Await, IfLate, Spawn, Steps, Timer
 
 MAX_BODY = 64 << 10  # bytes that a node reads
+
+_to_json = json.JSONEncoder(separators=(",", ":")).encode
 
 
 @dataclass(slots=True)
 class Request:
     method: str
     path: str
-    headers: Headers
+    headers: str
     fields: Fields | None = None
-    if_late: Callable[[Exchange], Steps[None]] | None = None  # takes over an exchange that has timed out
-
-
-@dataclass(slots=True)
-class Reply:
-    body: dict[str, object]
-    headers: Headers
+    # It gets an exchange whose caller has given up: with drops at once, and otherwise if its batch gets a response all the same.
+    if_late: IfLate | None = None
+    drops: bool = False
 
 
 class Attempts:
@@ -55,16 +52,16 @@ class Attempts:
         yield from self._nodes.call_failed(cause)
         return Unavailable(cause, self.lost > 0)
 
-    def repeat(self, request: Request) -> Steps[Reply]:
+    def repeat(self, request: Request) -> Steps[Response]:
         """Sends a request that is harmless to repeat, until a node responds."""
         while not self.exhausted():
             if reply := (yield from self.send(request)):
                 return reply
         raise (yield from self.failure())
 
-    def send(self, request: Request) -> Steps[Reply | None]:
+    def send(self, request: Request) -> Steps[Response | None]:
         """Sends a request to the next node. It returns None if that node has failed, and then moves on."""
-        body = json.dumps(request.fields, separators=(",", ":")).encode() if request.fields else b""
+        body = _to_json(request.fields).encode() if request.fields else b""
         if len(body) > MAX_BODY:
             raise invalid(f"the check has {len(body)} bytes: expected at most {MAX_BODY}")
         node = self._left[0]
@@ -72,11 +69,11 @@ class Attempts:
         if needs_probe and not (yield from self._probe(node)):
             return None
         exchange = node.request(request.method, request.path, request.headers, body)
-        yield from self._await(node, exchange)
+        yield from self._await(node, exchange, request.if_late)
         if isinstance(exchange.outcome, Response):
             return (yield from self._read(node, request, exchange.outcome))
         trouble = describe(exchange)
-        if exchange.outcome is None and exchange.sent and request.if_late:
+        if exchange.outcome is None and exchange.sent and request.drops and request.if_late:
             exchange.stop_sending()
             yield Spawn(request.if_late(exchange), resumes=True)  # which refunds a late response, so this call must not read that
         elif exchange.outcome is None:
@@ -100,10 +97,10 @@ class Attempts:
         """Returns the value of the timer at which a request that begins now is overdue."""
         return min(self._timer.spent + self._timer.timeout / 4, self._timer.timeout)
 
-    def _await(self, node: Node, exchange: Exchange) -> Steps[None]:
+    def _await(self, node: Node, exchange: Exchange, if_late: IfLate | None) -> Steps[None]:
         """Waits for a quarter of the timeout, or for all of it if no other node is likely to respond."""
         try:
-            yield Await(exchange, self._timer, self._quarter())
+            yield Await(exchange, self._timer, self._quarter(), if_late)
             if exchange.outcome is None and all(other.up is False for other in self._left[1:]):
                 while exchange.outcome is None and self._timer.left > 0:
                     yield from self._nodes.overdue(node)
@@ -112,8 +109,8 @@ class Attempts:
             exchange.close()
             raise
 
-    def _read(self, node: Node, request: Request, response: Response) -> Steps[Reply | None]:
-        status, body = response.status, parse(response.body)
+    def _read(self, node: Node, request: Request, response: Response) -> Steps[Response | None]:
+        status, body = response.status, response.body
         if status == 408:  # the node or this process has stalled, so the request is not to blame
             yield from self._fail("it gave up reading the request", lost=False)
             return None
@@ -132,7 +129,7 @@ class Attempts:
             yield from self._fail(f"status {status}, and the response is not from a node's HTTP port{detail}", lost=not 300 <= status < 500)
             return None
         yield from self._nodes.responded(node)
-        return Reply(body, response.headers)
+        return response
 
     def _fail(self, trouble: str, lost: bool) -> Steps[None]:
         node = self._left.pop(0)

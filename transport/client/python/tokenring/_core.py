@@ -17,7 +17,6 @@ from ._check import Call, Decision, Result, result_of
 from ._errors import Refused, Unavailable
 from ._http import Exchange, Response
 from ._leases import Leases
-from ._nodes import parse
 from ._pacer import Pacer
 from ._pauses import Pauses
 from ._queue import QueueFull, QueueSlow
@@ -52,8 +51,7 @@ class Core:
         """With held, the client looks after the lease."""
         if (yield from self._stays_held(call)) and (paused := self.pauses.denial(call)) is not None:
             return paused
-        # A client that fails closed refuses the request if its check is late, so that check must not count.
-        retracts = self.settings.on_failure != "allow" and call.changes
+        retracts = (held or self.settings.on_failure != "allow") and call.changes
         try:
             result = yield from self.sender.in_turn(call, held, partial(self._undo_if_late, call) if retracts else None)
         except Unavailable as error:
@@ -115,8 +113,9 @@ class Core:
         try:
             if len(self._late) <= MAX_LATE:
                 yield Await(exchange, Timer(LATE_WAIT), LATE_WAIT)
-            body = parse(exchange.outcome.body) if isinstance(exchange.outcome, Response) else {}
-            if body.get("allowed") is True and not body.get("wait_ms"):  # others already wait behind a reservation
+            body = exchange.outcome.body if isinstance(exchange.outcome, Response) else {}
+            is_undoable = body.get("allowed") is True and not body.get("wait_ms")  # others already wait behind a reservation
+            if is_undoable and (self.settings.on_failure != "allow" or "lease" in body):
                 self.sender.nodes.breaker.node_responded()
                 yield Spawn(self._undo(call, result_of(cast(Decision, body), {})), essential=True)
         finally:

@@ -123,7 +123,7 @@ class Rule:
                                  "whose rate is defined on the nodes, in the limits file or with `tokenring limits set`")
 
     def with_key(self, key: Any) -> Check:
-        return replace(self.check, key=key)
+        return Check(self.check.limit, key, cost=self.check.cost)
 
 
 def signature(function: Callable[..., object]) -> inspect.Signature:

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import json
 import socket
 import ssl
 import time
-from collections.abc import Callable
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from typing import Protocol
 
 import h11
 
@@ -15,14 +17,25 @@ KEEP_ALIVE = 30  # seconds; a node closes idle connections later
 READ_SIZE = 64 << 10  # bytes
 MAX_RESPONSE = 1 << 20  # bytes; far more than a node sends
 
-Headers = list[tuple[bytes, bytes]]
+
+@dataclass(slots=True)
+class Message:
+    """A request. Its parts are constants, or were validated or quoted before."""
+
+    method: str
+    target: str
+    headers: str  # lines that end with CRLF
+    body: bytes
+
+    def encode(self) -> bytes:
+        return f"{self.method} {self.target} HTTP/1.1\r\n{self.headers}Content-Length: {len(self.body)}\r\n\r\n".encode() + self.body
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Response:
     status: int
-    headers: Headers  # with names in lower case
-    body: bytes
+    headers: Sequence[tuple[bytes, bytes]]  # with names in lower case
+    body: dict[str, object]  # empty unless it is a JSON object
 
 
 class Endpoint:
@@ -34,6 +47,9 @@ class Endpoint:
         self.family = socket.AF_INET6 if ":" in ip else socket.AF_INET
         self._idle: list[Connection] = []
         self._closed = False
+        self.takes_batches = False  # as the last lone check has shown
+        self.no_batches_before = 0.0  # on the monotonic clock
+        self.gathering = False  # a batch for it has yet to be sent
 
     def connection(self) -> Connection:
         with suppress(IndexError):
@@ -86,7 +102,6 @@ class _TLS:
 class Connection:
     def __init__(self, endpoint: Endpoint) -> None:
         self.tls = _TLS(endpoint.tls, endpoint.server_name) if endpoint.tls else None
-        self.http = h11.Connection(h11.CLIENT)
         self.sock = socket.socket(endpoint.family)
         self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.sock.setblocking(False)
@@ -98,24 +113,28 @@ class Connection:
         if time.monotonic() - self.idle_since > KEEP_ALIVE:
             return False
         try:
-            if self.sock.gettimeout():
-                self.sock.setblocking(False)
             self.sock.recv(1, socket.MSG_PEEK)
         except OSError as error:
             return isinstance(error, BlockingIOError)
         return False
 
 
+class Carrier(Protocol):
+    """Sends an exchange in a request of its own making."""
+
+    def give_up(self, exchange: Exchange, reads_on: bool) -> None: ...
+
+
 class Exchange:
     """One request and its outcome. A client sends output(), passes what arrives to receive(), and may pause at any time."""
 
-    def __init__(self, endpoint: Endpoint, request: h11.Request, body: bytes) -> None:
-        self.endpoint = endpoint
+    def __init__(self, endpoint: Endpoint, message: Message) -> None:
+        self.endpoint, self.message = endpoint, message
         self.outcome: Response | Exception | None = None
         self.sent = False  # the node may have received the request
         self.unwritten = b""  # the rest of output() after a partial write
-        self.cancel: Callable[[], object] | None = None  # ends the task that has the socket, which then closes it
-        self._request, self._body = request, body
+        self.carrier: Carrier | None = None
+        self._parser: h11.Connection | None = None
         self._connection: Connection | None = None
         self._head: h11.Response | None = None
         self._received = b""
@@ -128,12 +147,11 @@ class Exchange:
 
     def output(self) -> bytes:
         """Returns the next bytes to write, which may be none."""
-        http, tls = self.connection.http, self.connection.tls
+        tls = self.connection.tls
         plain = b""
         if not self.sent and (tls is None or tls.shake_hands()):
             self.sent = True
-            events = self._request, h11.Data(data=self._body), h11.EndOfMessage()
-            plain = b"".join(http.send(event) or b"" for event in events)
+            plain = self.message.encode()
         if tls is None:
             return plain
         if plain:
@@ -142,30 +160,30 @@ class Exchange:
 
     def receive(self, data: bytes) -> None:
         """Takes bytes that were read, or none at the end of the connection."""
-        http, tls = self.connection.http, self.connection.tls
+        tls = self.connection.tls
         if not data and self._head is None:
             raise ConnectionError("the connection was closed")
         plain = tls.decrypt(data) if tls and data else data
         if data and not plain:
             return
+        http = self._parser = self._parser or h11.Connection(h11.CLIENT)
         http.receive_data(plain)
         while not isinstance(event := http.next_event(), h11.EndOfMessage):
             if isinstance(event, h11.Response):
                 self._head = event
             elif isinstance(event, h11.Data):
                 self._received += event.data
-            elif not isinstance(event, h11.InformationalResponse):
+            else:
                 return
             if len(self._received) > MAX_RESPONSE:
                 raise ConnectionError("the response is too long")
-        self._finish()
+        self._finish(keep_alive=http.their_state is h11.DONE)
 
-    def _finish(self) -> None:
+    def _finish(self, keep_alive: bool) -> None:
         assert self._head is not None
-        self.outcome = Response(self._head.status_code, list(self._head.headers), self._received)
+        self.outcome = Response(self._head.status_code, self._head.headers, _parse(self._received))
         connection, self._connection = self.connection, None
-        if connection.http.their_state is h11.DONE and not connection.half_closed:
-            connection.http.start_next_cycle()
+        if keep_alive and not connection.half_closed:
             self.endpoint.keep(connection)
         else:
             connection.sock.close()
@@ -176,15 +194,17 @@ class Exchange:
 
     def stop_sending(self) -> None:
         """Tells the node that the caller has given up. A response that is on its way can still be read."""
-        if connection := self._connection:
+        if self.carrier:
+            self.carrier.give_up(self, reads_on=True)
+        elif connection := self._connection:
             connection.half_closed = True
             with suppress(OSError):  # the next read reports it
                 connection.sock.shutdown(socket.SHUT_WR)
 
     def close(self) -> None:
         """Ends an exchange that has no outcome yet."""
-        if self.cancel:
-            self.cancel()
+        if self.carrier:
+            self.carrier.give_up(self, reads_on=False)
         else:
             self.close_socket()
 
@@ -192,6 +212,14 @@ class Exchange:
         connection, self._connection = self._connection, None
         if connection:
             connection.sock.close()
+
+
+def _parse(text: bytes) -> dict[str, object]:
+    try:
+        body = json.loads(text.decode())
+    except (ValueError, RecursionError):
+        return {}
+    return body if isinstance(body, dict) else {}
 
 
 FAILURES = (OSError, h11.ProtocolError)  # what I/O and an Exchange raise; it includes those of ssl

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import ipaddress
 import itertools
-import json
 import os
 import random
 import re
@@ -16,11 +15,9 @@ from collections.abc import Callable, Container, Iterator, Sequence
 from dataclasses import dataclass
 from urllib.parse import quote, urlsplit
 
-import h11
-
 from ._breaker import Breaker
 from ._errors import log
-from ._http import Endpoint, Exchange, Headers, Response
+from ._http import Endpoint, Exchange, Message, Response
 from ._steps import Await, Sleep, Spawn, Steps, Timer, start_thread
 
 PROBE_EVERY = 1.0  # seconds between probes of a node that has failed while others respond
@@ -91,9 +88,8 @@ class Node:
         self.probed_at = 0.0  # the start of its last probe in the background
         self.reported = False  # its failure is logged
 
-    def request(self, method: str, path: str, headers: Headers, body: bytes = b"") -> Exchange:
-        own = [(b"Host", self.url.authority.encode()), (b"Content-Length", b"%d" % len(body))]
-        return Exchange(self.endpoint, h11.Request(method=method, target=self.url.path + path, headers=own + headers), body)
+    def request(self, method: str, path: str, headers: str, body: bytes = b"") -> Exchange:
+        return Exchange(self.endpoint, Message(method, self.url.path + path, f"Host: {self.url.authority}\r\n{headers}", body))
 
     def failed(self) -> None:
         self.up, self.probe_at = False, time.monotonic() + PROBE_EVERY
@@ -177,9 +173,12 @@ class Nodes:
             began = time.monotonic()
             yield Sleep(min(0.001 + timer.spent / 10, timer.slice))
             timer.count_slice(began)
+        if len(nodes) == 1:
+            return nodes
         now = time.monotonic()
         usable = [node for node in nodes if node.up or node.up is None and now >= node.next_turn] or nodes
-        at = next(self._turns) % len(usable)
+        gathering = [at for at, node in enumerate(usable) if node.endpoint.gathering]  # a batch has one turn
+        at = gathering[0] if gathering else next(self._turns) % len(usable)
         first, *others = usable[at:] + usable[:at] + [node for node in nodes if node not in usable]
         first.next_turn = now + self._timeout
         return [first, *sorted(others, key=lambda node: not node.up)]
@@ -255,14 +254,14 @@ class Nodes:
 
     def probe(self, node: Node, timer: Timer, until: float) -> Steps[tuple[str, bool]]:
         """Returns why the node is not ready, or "", and whether it has responded."""
-        exchange = node.request("GET", "/readyz", [])
+        exchange = node.request("GET", "/readyz", "")
         try:
             yield Await(exchange, timer, until)
         finally:
             exchange.close()
         if not isinstance(response := exchange.outcome, Response):
             return describe(exchange), False
-        responded = response.status == 200 or "status" in parse(response.body)  # a node that is not ready still answers checks
+        responded = response.status == 200 or "status" in response.body  # a node that is not ready still answers checks
         if responded:
             self.breaker.node_responded()
         return "" if response.status == 200 else f"not ready, or not a node's HTTP port: status {response.status}", responded
@@ -271,14 +270,6 @@ class Nodes:
         self._closed = True
         for node in self._all():
             node.endpoint.close()
-
-
-def parse(text: bytes) -> dict[str, object]:
-    try:
-        body = json.loads(text)
-    except (ValueError, RecursionError):
-        return {}
-    return body if isinstance(body, dict) else {}
 
 
 def describe(exchange: Exchange) -> str:

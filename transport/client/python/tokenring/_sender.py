@@ -9,23 +9,21 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import cast
 from urllib.parse import quote
 
-from ._attempts import Attempts, Reply, Request
+from ._attempts import Attempts, Request
 from ._backlog import Backlog
 from ._check import Call, Decision, Result, result_of
 from ._denials import Denials
 from ._errors import Complaints, Refused, Unavailable
-from ._http import Exchange
+from ._http import Exchange, Response
 from ._nodes import Node, Nodes
 from ._queue import MAX_CHECKS, MAX_SETTLEMENTS, Queue
 from ._settings import Settings
-from ._steps import SHORTEST_SLICE, Await, Sleep, Spawn, Steps, TakeTurn, Timer
+from ._steps import SHORTEST_SLICE, Await, IfLate, Sleep, Spawn, Steps, TakeTurn, Timer
 
 _HEADERS = {name.lower().encode(): name for name in (
     "RateLimit", "RateLimit-Policy", "Retry-After", "X-RateLimit-Limit", "X-RateLimit-Remaining", "X-RateLimit-Reset",
     "X-RateLimit-Degraded", "X-RateLimit-Shadow-Denied",
 )}  # not X-RateLimit-Lease, with which a client could release its own slot
-
-IfLate = Callable[[Exchange], Steps[None]]
 
 
 class Sender:
@@ -62,8 +60,8 @@ class Sender:
     def in_turn(self, call: Call, held: bool = False, if_late: IfLate | None = None, learns_degraded: bool = True) -> Steps[Result]:
         """Sends a call when its turn has come.
 
-        With held, a node releases the slot if the client has given up. With if_late, it drops the whole check then, and if it has
-        applied it already, if_late gets the exchange. Without learns_degraded, a degraded response is not remembered.
+        With held, a node releases the slot if the client has given up. if_late undoes what the node has applied nevertheless.
+        Without learns_degraded, a degraded response is not remembered.
         """
         self.nodes.breaker.admit()
         queue, timer = self._queues[call.settles], Timer(self._settings.timeout)
@@ -81,8 +79,10 @@ class Sender:
         return result
 
     def _request(self, call: Call, held: bool, if_late: IfLate | None) -> Request:
-        prefer = b"details" + (b", release-on-close" if held else b"") + (b", drop-on-close" if if_late else b"")
-        return Request("POST", "/v1/check", [*self._settings.headers, (b"Prefer", prefer)], call.fields(), if_late)
+        # A client that fails closed refuses the request if its check is late, so that check must not count.
+        drops = if_late is not None and self._settings.on_failure != "allow"
+        prefer = "details, inline-headers" + (", release-on-close" if held else "") + (", drop-on-close" if drops else "")
+        return Request("POST", "/v1/check", f"{self._settings.headers}Prefer: {prefer}\r\n", call.fields(), if_late, drops)
 
     def send(self, call: Call, request: Request, timer: Timer) -> Steps[Result]:
         """Repeats a request only if that cannot count twice, or if refill makes up for it."""
@@ -138,7 +138,7 @@ class Sender:
     def bind(self, leases: Iterable[str], is_held: Callable[[str], bool]) -> Steps[None]:
         """Sends each node a renewal that it leaves open for a while. If that connection ends meanwhile, the node releases the lease."""
         timer = Timer(self._settings.timeout / 4)
-        headers = [*self._settings.headers, (b"Prefer", b"release-on-close")]
+        headers = self._settings.headers + "Prefer: release-on-close\r\n"
 
         def repeat(node: Node, lease: str, exchange: Exchange) -> Steps[None]:
             while is_held(lease):
@@ -160,6 +160,9 @@ def _path_of(lease: str) -> str:
     return "/v1/leases/" + quote(lease, safe="")
 
 
-def _result(reply: Reply) -> Result:
-    headers = {_HEADERS[name]: value.decode("latin-1") for name, value in reply.headers if name in _HEADERS}
-    return result_of(cast(Decision, reply.body), headers)
+def _result(response: Response) -> Result:
+    decision = cast(Decision, response.body)
+    headers = decision.get("headers")
+    if headers is None:  # from an older node
+        headers = {_HEADERS[name]: value.decode("latin-1") for name, value in response.headers if name in _HEADERS}
+    return result_of(decision, headers)

@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from typing import Literal
 
 from ._errors import duration
-from ._http import Headers
 from ._nodes import default_tls, parse_urls
 
 Policy = Literal["allow", "deny", "raise"]
@@ -23,8 +22,8 @@ class Settings:
         self.urls = parse_urls(urls)
         self.timeout, self.on_failure = timeout, on_failure
         self.tls = tls or (default_tls() if any(url.secure for url in self.urls) else None)
-        self.headers: Headers = [(b"Content-Type", b"application/json"), (b"User-Agent", b"tokenring-python")]
+        self.headers = "Content-Type: application/json\r\nUser-Agent: tokenring-python\r\n"
         if token:
             if not isinstance(token, str) or not re.fullmatch("[ -~]+", token.strip()):
                 raise ValueError("token: expected a string of printable ASCII characters")
-            self.headers.append((b"Authorization", b"Bearer " + token.strip().encode()))  # as read from a file
+            self.headers += f"Authorization: Bearer {token.strip()}\r\n"  # as read from a file

@@ -49,6 +49,7 @@ class Await:
     exchange: Exchange
     timer: Timer
     until: float
+    if_late: IfLate | None = None  # gets the exchange if it is closed, and its batch gets a response all the same
 
     def next_slice(self) -> float:
         """Returns the seconds of the next wait, or 0 if the step has ended."""
@@ -83,6 +84,7 @@ class TakeTurn:
 T = TypeVar("T")
 Step = Await | Sleep | Spawn | TakeTurn
 Steps = Generator[Step, None, T]
+IfLate = Callable[[Exchange], Steps[None]]
 
 
 def start_thread(thread: threading.Thread) -> bool:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import atexit
 import os
-import selectors
+import select
 import socket
 import sys
 import threading
@@ -180,27 +180,36 @@ def _advance(step: Await) -> None:
         began = time.monotonic()
         try:
             _transfer(step.exchange, seconds)
-        except socket.timeout as error:
-            if error.errno:  # the system has given up on the connection
-                step.exchange.fail(error)
+        except BlockingIOError:  # the socket was not ready after all
+            pass
         except FAILURES as error:
             step.exchange.fail(error)
         step.timer.count_slice(began)
 
 
 def _transfer(exchange: Exchange, seconds: float) -> None:
-    """Does the next I/O of an exchange, and raises socket.timeout if there was none for so long."""
+    """Does the next I/O of an exchange, unless the socket is not ready for so long."""
     connection = exchange.connection
     sock = connection.sock
     if not connection.connected:
         _connect(connection, (exchange.endpoint.ip, exchange.endpoint.port), seconds)
         return
-    sock.settimeout(seconds)
+    if exchange.unwritten and not _is_ready(sock, seconds, to_write=True):
+        return
     exchange.unwritten += exchange.output()
     if exchange.unwritten:
         exchange.unwritten = exchange.unwritten[sock.send(exchange.unwritten):]
-    if not exchange.unwritten:
+    if not exchange.unwritten and _is_ready(sock, seconds):
         exchange.receive(sock.recv(READ_SIZE))
+
+
+def _is_ready(sock: socket.socket, seconds: float, to_write: bool = False) -> bool:
+    """Waits with one system call. A timeout on the socket would need three more for each check, and each lets other threads run."""
+    if not hasattr(select, "poll"):  # on Windows, and under eventlet
+        return any(select.select([] if to_write else [sock], [sock] if to_write else [], [sock], seconds))
+    poll = select.poll()
+    poll.register(sock, select.POLLOUT if to_write else select.POLLIN)
+    return bool(poll.poll(seconds * 1000))
 
 
 def _connect(connection: Connection, address: tuple[str, int], seconds: float) -> None:
@@ -208,8 +217,6 @@ def _connect(connection: Connection, address: tuple[str, int], seconds: float) -
         connection.dialed = True
         with suppress(BlockingIOError):
             connection.sock.connect(address)
-    with selectors.DefaultSelector() as selector:
-        selector.register(connection.sock, selectors.EVENT_WRITE)
-        connection.connected = bool(selector.select(seconds))
+    connection.connected = _is_ready(connection.sock, seconds, to_write=True)
     if error := connection.sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
         raise OSError(error, os.strerror(error))

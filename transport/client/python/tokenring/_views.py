@@ -48,11 +48,13 @@ def verdict_for(view: object, routed: Sequence[object], environ: MutableMapping[
 
 
 def _is_handler(function: object, routed: Any, method: str) -> bool:
+    if function is layers(routed)[-1]:
+        return True
     method = method.lower().replace("head", "get")
     view_class: type | None = getattr(routed, "view_class", None) or getattr(routed, "cls", None)
     names = [method, getattr(routed, "actions", {}).get(method, method), *_GENERIC_ACTIONS.get(method, ())]
     dispatchers = [vars(base).get(name) for base in getattr(view_class, "__mro__", ()) for name in ("dispatch", "dispatch_request")]
-    if any(function is layers(one)[-1] for one in [routed, *dispatchers, *(getattr(view_class, name, None) for name in names)]):
+    if any(function is layers(one)[-1] for one in [*dispatchers, *(getattr(view_class, name, None) for name in names)]):
         return True
     # api_view of Django REST framework hides its function in a class of the same name.
     return view_class is not None and view_class.__name__ == getattr(function, "__name__", None)
@@ -75,6 +77,8 @@ class ResponseHeaders(Protocol):
 
 
 def add_headers(result: Result, headers: ResponseHeaders) -> None:
-    for name, value in headers_to_add(result, headers.items()):
-        earlier = headers.get(name) if name.lower() in LISTS else None
+    present = list(headers.items())
+    names = {name.lower() for name, _ in present}  # Werkzeug builds an exception for each missing header
+    for name, value in headers_to_add(result, present):
+        earlier = headers.get(name) if name.lower() in LISTS and name.lower() in names else None
         headers[name] = f"{earlier}, {value}" if earlier else value

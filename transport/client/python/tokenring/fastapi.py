@@ -65,7 +65,7 @@ class Limiter:
         """
         rule = Rule(limit, choose=choose, counts=counts, key=key, cost=cost)
 
-        async def dependency(*, connection: HTTPConnection, chosen: Any = Depends(_as_dependency(choose or key))) -> Result | None:
+        async def admit(connection: HTTPConnection, chosen: Any) -> Result | None:
             admissions = connection.scope.get(_ADMISSIONS)
             if admissions is None:
                 raise RuntimeError("the Limiter does not know this application: expected Limiter(client, app) or limiter.init_app(app)")
@@ -82,6 +82,7 @@ class Limiter:
                 raise _Denied(admission.result)
             return admission.result
 
+        dependency = _dependency(admit, choose or key)
         # Used as a decorator, it raises a TypeError that begins with this name.
         dependency.__qualname__ = "expected Depends(limiter.limit(...)), since limit is not a decorator: its dependency"
         return dependency
@@ -104,16 +105,21 @@ class _Denied(RateLimited, _Refused):
         self.result = result
 
 
-def _as_dependency(function: Callable[..., Any] | None) -> Callable[..., Any]:
-    """FastAPI would fill the argument of `lambda request: ...` from the query, so that a client could choose its key."""
-    if function and not _takes_only_the_request(function):
-        return function
+def _dependency(
+    admit: Callable[[HTTPConnection, Any], Awaitable[Result | None]], function: Callable[..., Any] | None,
+) -> Callable[..., Awaitable[Result | None]]:
+    """Returns a dependency that passes the result of key or choose to admit.
 
-    async def call(connection: HTTPConnection) -> Any:
-        value = function(connection) if function else None
-        return await value if inspect.isawaitable(value) else value
+    FastAPI would fill the argument of `lambda request: ...` from the query, so that a client could choose its key.
+    """
+    async def depending(*, connection: HTTPConnection, chosen: Any = Depends(function)) -> Result | None:
+        return await admit(connection, chosen)
 
-    return call
+    async def calling(*, connection: HTTPConnection) -> Result | None:
+        chosen = function(connection) if function else None
+        return await admit(connection, await chosen if inspect.isawaitable(chosen) else chosen)
+
+    return depending if function and not _takes_only_the_request(function) else calling
 
 
 def _takes_only_the_request(function: Callable[..., Any]) -> bool:
