@@ -34,7 +34,7 @@ func main() {
 	chart := flag.String("chart", "", "file to draw the latencies of F23 in, as SVG")
 	rounds := flag.Int("rounds", 5, "rounds of each contest")
 	duration := flag.Duration("duration", 3*time.Second, "measured time of a contestant in a round")
-	only := flag.String("only", "", "comma-separated goals, such as F5,F11, of F1 to F30; F6 to F10 are measured together")
+	only := flag.String("only", "", "comma-separated goals, such as F5,F11, of F1 to F31; F6 to F10 are measured together")
 	seed := flag.Uint64("seed", 1, "of the random rules and requests of F22")
 	dir := flag.String("dir", "", "directory with the binaries that run.sh builds; logs go there")
 	releases := flag.String("releases", "", "for F26 and F28: the commits of all releases, the oldest first, separated by spaces")
@@ -86,6 +86,7 @@ var parts = []part{
 	{"F21", (*run).asRedis}, {"F22", (*run).differential},
 	{"F23", (*run).atFixedRate}, {"F24", (*run).duringEvents}, {"F25", (*run).clusterSize}, {"F26", (*run).besideLastRelease},
 	{"F27", (*run).colocation}, {"F28", (*run).besideBestRelease}, {"F29", (*run).throughEnvoy}, {"F30", (*run).asProxy},
+	{"F31", (*run).limitedRoutes},
 }
 
 // chosen returns the parts that measure any of some goals, all for none.
@@ -97,7 +98,7 @@ func chosen(only string) ([]part, error) {
 	for goal := range strings.SplitSeq(only, ",") {
 		i := slices.IndexFunc(parts, func(p part) bool { return slices.Contains(strings.Split(p.goals, ","), goal) })
 		if i < 0 {
-			return nil, fmt.Errorf("-only: there is no goal %q: want F1 to F30, with commas between them", goal)
+			return nil, fmt.Errorf("-only: there is no goal %q: want F1 to F31, with commas between them", goal)
 		}
 		if !slices.ContainsFunc(some, func(p part) bool { return p.goals == parts[i].goals }) {
 			some = append(some, parts[i])

@@ -39,4 +39,9 @@ if [[ "$*" != *-only* || "$*" == *F28* ]]; then
 		go -C "$sources/$commit" test -c $flags -o "$bin/tokenring-$commit.test" ./node
 	done
 fi
+if [[ "$*" != *-only* || "$*" == *F31* ]]; then
+	libraries=$(test/scripts/libraries.sh)
+	export PATH=$libraries/bin:$PATH NODE_PATH=$libraries/node_modules
+	git archive --prefix released/ "${releases[-1]}" transport/client | tar -x -C "$bin"
+fi
 "$bin/compare" -dir "$bin" -releases "${releases[*]}" "$@"
