@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/tokenring/tokenring/test/internal/fixture"
 	"github.com/tokenring/tokenring/test/support/harness"
@@ -70,6 +71,41 @@ func TestBatchMeetsAnOlderNode(t *testing.T) {
 			wantOwnVerdicts(t, c, batches)
 		})
 	}
+}
+
+// The gateway also sends an informational response.
+func TestGatewayThatLosesBatches(t *testing.T) {
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: startNode(t).HTTP})
+	each(t, batching, func(t *testing.T, d *driver) {
+		for name, lose := range losses {
+			var batches atomic.Int64
+			gateway := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if r.URL.Path == "/v1/checks" {
+					batches.Add(1)
+					lose(w, r)
+					return
+				}
+				w.WriteHeader(http.StatusEarlyHints)
+				proxy.ServeHTTP(w, r)
+			}))
+			defer gateway.Close()
+			flood := func(c client) (allowed int, batched bool) {
+				allowed, _ = count(t, together(100, func(int) reply { return c.call("check", check{Limit: "large", Key: "k"}) }))
+				return allowed, batches.Swap(0) > 0
+			}
+			if _, batched := flood(d.connectAt("deny", 999*time.Millisecond, gateway.Listener.Addr().String())); batched {
+				t.Error("a client with a short timeout has sent a batch")
+			}
+			c := d.connectAt("deny", patient, gateway.Listener.Addr().String())
+			wait.For(t, harness.Slow, "a batch", func() bool {
+				_, batched := flood(c)
+				return batched
+			})
+			if allowed, batched := flood(c); allowed != 100 || batched {
+				t.Errorf("%s: after a lost batch, %d of 100 were allowed, and batches were sent: %t", name, allowed, batched)
+			}
+		}
+	})
 }
 
 func TestLateBatchesAreNotBilled(t *testing.T) {

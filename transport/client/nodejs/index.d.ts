@@ -36,6 +36,7 @@ export interface Wait extends Pick<Check, "limit" | "key" | "cost" | "plan"> {
 export type Pace = Partial<Pick<Check, "limit" | "key" | "cost" | "plan">>;
 
 export interface PacedFetchOptions {
+  client: Client;
   /** One rate, or several colocated ones. The default is the limit named `default`. */
   limit?: Check["limit"];
   /** The default is the host of the request's URL, with its port. */
@@ -49,6 +50,12 @@ export interface PacedFetchOptions {
 }
 
 export type PacedFetch = (input: string | URL | Request, init?: RequestInit) => Promise<Response>;
+
+/**
+ * Returns a fetch that calls `wait` before each request. If a limit has `max_pause`, a 429 pauses the key, as does a 503 that names a time.
+ * It retries nothing. `response.tokenring` is the result of the wait, for `settle`.
+ */
+export function pacedFetch(options: PacedFetchOptions): PacedFetch;
 
 /** Of several limits, those that have `max_pause` are paused, and it caps the time. */
 export type Pause = Pick<Check, "limit" | "key" | "plan" | "anchorDay"> & (
@@ -141,11 +148,6 @@ export class Client {
    * `max_pause` peeks shortly before its start.
    */
   wait(wait: Wait): Promise<Result>;
-  /**
-   * Returns a fetch that calls `wait` before each request. If a limit has `max_pause`, a 429 pauses the key, as does a 503 that names a time.
-   * It retries nothing. `response.tokenring` is the result of the wait, for `settle`.
-   */
-  pacedFetch(options?: PacedFetchOptions): PacedFetch;
   /**
    * Pauses a key for all callers, as after a vendor's 429. It takes nothing, and a repeat is harmless. If the key's owner does not respond,
    * this client pauses itself for up to 10 minutes, and the result is degraded. Its checks of the key repeat the pause until the owner has

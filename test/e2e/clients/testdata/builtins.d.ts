@@ -1,4 +1,10 @@
 // The built-in modules that the Node.js package uses. Debian has no package with their types.
+declare module "node:async_hooks" {
+  export class AsyncLocalStorage<T> {
+    getStore(): T | undefined;
+    run<R>(store: T, work: () => R): R;
+  }
+}
 declare module "node:crypto" {
   interface Hash {
     update(text: string): Hash;
@@ -62,7 +68,7 @@ declare module "node:https" {
   export * from "node:http";
 }
 declare const process: {
-  getBuiltinModule?(name: string): never; // so that the require beside it gives the type
+  getBuiltinModule(name: string): unknown;
   env: Record<string, string | undefined>;
   on(event: "beforeExit" | "exit", listener: () => void): typeof process;
   off(event: "beforeExit" | "exit", listener: () => void): typeof process;

@@ -12,7 +12,7 @@ import { FakeClient } from "tokenring/testing";
 import backlogs from "./node_modules/tokenring/lib/backlog.js";
 import cores from "./node_modules/tokenring/lib/core.js";
 
-const { Client, rateLimit } = imported, urls = [process.env.NODE], logged = [];
+const { Client, pacedFetch, rateLimit } = imported, urls = [process.env.NODE], logged = [];
 const logger = { warn: (line) => logged.push(line), error: (line) => logged.push(line) };
 const client = new Client({ urls, timeout: 60000, onFailure: "throw", logger });
 
@@ -329,7 +329,7 @@ test("pacedFetch waits before each request, and pauses as the response says", as
     [503, {}, []], [503, { "retry-after": "9" }, [9000]],
   ]) {
     const fake = new FakeClient();
-    const paced = fake.pacedFetch({ limit: "api", choose: () => ({ cost: 5 }), fetch: async () => new Response("", { status, headers }) });
+    const paced = pacedFetch({ client: fake, limit: "api", choose: () => ({ cost: 5 }), fetch: async () => new Response("", { status, headers }) });
     await paced("data:,");
     const response = await paced(new Request("https://vendor.example:8443/a"));
     assert.deepEqual([response.status, response.tokenring.key, fake.calls[0].costs], [status, "vendor.example:8443", [5]]);
@@ -338,7 +338,7 @@ test("pacedFetch waits before each request, and pauses as the response says", as
 });
 
 test("pacedFetch sends nothing if its wait fails", async () => {
-  const send = (options, init) => client.pacedFetch({ fetch: async () => "sent", ...options })("https://vendor.example", init);
+  const send = (options, init) => pacedFetch({ client, fetch: async () => "sent", ...options })("https://vendor.example", init);
   await assert.rejects(send({ limit: "missing" }), /unknown_limit/);
   await assert.rejects(send({ choose() {} }), /choose/);
   await assert.rejects(send({}, { signal: AbortSignal.abort() }), /abort/);
@@ -359,7 +359,8 @@ test("withRateLimit refunds what does not count, and the quota of a request that
   const used = async () => (await client.check({ limit: "quota", key: "192.0.2.1", cost: 0 })).used ?? 0;
   const billed = (handler) => withRateLimit({ client, limit: "quota", remoteAddress, counts: (status) => status < 500 }, handler)(request());
   await assert.rejects(billed(() => Promise.reject(new Error("of the handler"))), /of the handler/);
-  const denial = await billed(withRateLimit({ client, choose: () => ({ limit: "twenty", key: "web", cost: 21 }) }, assert.fail));
+  const later = withRateLimit({ client, choose: () => ({ limit: "twenty", key: "web", cost: 21 }) }, assert.fail);
+  const denial = await billed((original) => later(new Request(original)));
   assert.deepEqual([denial.status, await used()], [429, 0]);
   assert.match(denial.headers.get("RateLimit"), /twenty.*quota/);
   const redirect = await billed(() => Response.redirect("http://shop.example/a"));
@@ -378,7 +379,7 @@ test("withRateLimit holds a slot until the body ends or the client leaves", asyn
 
 test("the checks of one turn share a request and keep their headers, unless they are traced", async (t) => {
   const http = createRequire(`${process.cwd()}/`)("node:http"), send = http.request;
-  for (const [added, requests] of [[{}, 2], [{ traceparent: "00" }, 4]]) {
+  for (const [added, requests] of [[{}, 3], [{ traceparent: "00" }, 4]]) {
     const { mock } = t.mock.method(http, "request", (options) => send({ ...options, headers: { ...options.headers, ...added } }));
     const own = new Client({ urls, timeout: 60000 }), check = (cost) => own.check({ limit: "twenty", key: `turn-${requests}-${cost}`, cost });
     await check(0);
@@ -401,8 +402,9 @@ test("a check that gives up leaves its batch: unsent it is left out, and sent it
       return carrier;
     },
   });
-  batches.supported = true;
-  const [first, second, third] = ["1", "2", "3"].map((body) => batches.send({ body, headers: {}, ifLate: (late) => undone.push(late.reply.body) }));
+  Object.assign(batches, { supported: true, inFlight: 1 });
+  const ifLate = (late) => undone.push(late.reply.body);
+  const [first, second, third] = ["1", "2", "3"].map((body) => batches.send({ body, headers: {}, ifLate }, 1000));
   batches.flush();
   first.close();
   assert.deepEqual(carriers.map(({ body }) => body), ['{"checks":[1,2,3]}', '{"checks":[2,3]}']);
@@ -411,4 +413,12 @@ test("a check that gives up leaves its batch: unsent it is left out, and sent it
   Object.assign(carriers[1], { reply: { status: 200, body: { results: [{ key: "2" }, { key: "3" }] } } }).end();
   await third.ended;
   assert.deepEqual([undone, third.reply.body], [[{ key: "2" }], { key: "3" }]);
+});
+
+test("checks end under fake timers that were installed before the import", () => {
+  const script = `require("node:timers/promises").setImmediate = () => new Promise(() => {});
+    const client = new (require("tokenring").Client)({ urls: process.env.NODE, timeout: 60000, onFailure: "throw" });
+    const check = () => client.check({ limit: "large", key: "k" });
+    check().then(() => Promise.all([check(), check(), check()])).then((results) => console.log(results.length));`;
+  assert.equal(String(execFileSync(process.execPath, ["-e", script])), "3\n");
 });

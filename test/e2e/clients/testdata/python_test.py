@@ -864,6 +864,13 @@ class Fake(unittest.TestCase):
             TestClient(forgetful).get("/")
 
 
+class Pickles(unittest.TestCase):
+    def test_take_keeps_the_state_of_v060(self):
+        """A job queue can hold a Result across an upgrade."""
+        take, = limiter.check("large", "k")._unsettled
+        self.assertEqual(take.__getstate__(), [take.call, 0, None, True, True, False, False])
+
+
 class Batches(unittest.IsolatedAsyncioTestCase):
     async def test_cancelled_check_does_not_count(self):
         """It is cancelled while its batch is sent. Its neighbours get their verdicts."""

@@ -71,7 +71,7 @@ class Attempts {
     const [node] = this.left;
     const needsProbe = !node.up && this.left.length > 1 && !this.postponed.includes(node);
     if (needsProbe && !(await this.probe(node))) return null;
-    const exchange = node.batches.send(request);
+    const exchange = node.batches.send(request, this.timer.timeout);
     await this.wait(node, exchange);
     if (exchange.reply) return this.read(node, request, exchange.reply);
     const trouble = describe(exchange), { sent } = exchange;

@@ -10,7 +10,8 @@ const { objectOf } = require("./http");
 
 const MAX_MEMBERS = 16; // half of the checks in flight, so that the process serves one half while the node decides the other
 const MAX_BODY = 1024; // characters of a check that shares a request
-const RETRY_AFTER = 60e3; // ms without batches after one was not understood, as by an older node behind a load balancer
+const MIN_TIMEOUT = 1000; // ms. A batch waits for its latest owner, which must not use up the time of the other checks
+const RETRY_AFTER = 60e3; // ms without batches after one has failed, as at an older node behind a load balancer
 
 /** The exchange of one check. */
 class Member {
@@ -80,13 +81,16 @@ class Batches {
     this.gathering = new Map();
     this.supported = false; // as the last lone check has shown
     this.notBefore = 0;
+    this.hasDecidedABatch = false;
+    this.inFlight = 0; // requests
   }
 
-  /** @param {Request} request @returns {Exchange} */
-  send(request) {
+  /** @param {Request} request @param {number} timeout of its call @returns {Exchange} */
+  send(request, timeout) {
     if (!request.body) return this.endpoint.send(request, false);
     const member = new Member(this, request), { prefer } = request.headers;
-    if (!this.supported || request.body.length > MAX_BODY) {
+    const mayShare = this.supported && timeout >= MIN_TIMEOUT && request.body.length <= MAX_BODY;
+    if (!mayShare || this.inFlight === 0) {
       this.dispatch([member]);
       return member;
     }
@@ -110,7 +114,13 @@ class Batches {
     const carrier = this.endpoint.send(requestOf(members), false);
     const batch = { carrier, members };
     for (const member of members) member.batch = batch;
-    carrier.ended.then(() => (members.length === 1 ? this.endLone(carrier, members[0]) : this.endBatch(carrier, members)));
+    this.inFlight++;
+    carrier.ended.then(() => {
+      this.inFlight--;
+      if (members.length === 1) this.endLone(carrier, members[0]);
+      else this.endBatch(carrier, members);
+      if (this.inFlight === 0) this.flush(); // under the fake timers of a test, the turn never ends
+    });
   }
 
   /** @param {Exchange} carrier @param {Member} member */
@@ -121,21 +131,29 @@ class Batches {
   }
 
   /** @param {Exchange} carrier @param {Member[]} members */
-  endBatch({ reply, error, instrumented }, members) {
+  endBatch({ reply, error, sent, instrumented }, members) {
     if (instrumented) this.supported = false;
-    if (!reply) return members.forEach((member) => member.end(reply, error));
-    const { results } = reply.body;
-    const isComplete = reply.status === 200 && Array.isArray(results) && results.length === members.length;
-    if (isComplete) return members.forEach((member, at) => member.end(replyOf(objectOf(results[at]))));
-    if (members.some((member) => member.state === "waiting")) { // otherwise the node has dropped it
-      this.supported = false;
-      this.notBefore = performance.now() + RETRY_AFTER;
+    const results = reply?.status === 200 && reply.body.results;
+    if (Array.isArray(results) && results.length === members.length) {
+      this.hasDecidedABatch = true;
+      members.forEach((member, at) => member.end(replyOf(objectOf(results[at]))));
+      return;
     }
-    const tookNothing = reply.status >= 300 && reply.status < 500;
+    const tookNothing = reply !== undefined && reply.status >= 300 && reply.status < 500;
+    if (sent) this.suspend(!tookNothing);
     for (const member of members) {
       if (tookNothing && member.state === "waiting") this.dispatch([member]);
-      else member.end(reply);
+      else member.end(reply, error);
     }
+  }
+
+  /**
+   * Stops batches after one has failed. A gateway that has lost the first may pass only lone checks, so it gets no second.
+   * @param {boolean} inDoubt
+   */
+  suspend(inDoubt) {
+    this.supported = false;
+    this.notBefore = inDoubt && !this.hasDecidedABatch ? Infinity : performance.now() + RETRY_AFTER;
   }
 }
 

@@ -4,7 +4,6 @@
 const { Call } = require("./check");
 const { Core, coreOf, cores } = require("./core");
 const { RateLimited, expectFields, wrongType } = require("./errors");
-const { pacedFetch } = require("./paced-fetch");
 const { pauseCall } = require("./pauses");
 const { Sender } = require("./sender");
 const { Settings } = require("./settings");
@@ -49,11 +48,6 @@ class Client {
   /** @param {import("../index").Wait} wait */
   async wait(wait) {
     return (await new Waiter(coreOf(this), wait).wait()).result;
-  }
-
-  /** @param {import("../index").PacedFetchOptions} [options] */
-  pacedFetch(options = {}) {
-    return pacedFetch(coreOf(this), options);
   }
 
   /** @param {import("../index").Pause} pause */

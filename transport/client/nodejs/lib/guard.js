@@ -37,6 +37,11 @@ function denialOf(result) {
   return new Refusal(429, "rate_limited", `too many requests${retry}`);
 }
 
+/** @param {Result} result */
+function hasQuota(result) {
+  return result.period !== undefined || result.results.some((part) => part.period);
+}
+
 class Guard {
   /** @param {Options} options */
   constructor(options) {
@@ -174,4 +179,4 @@ function callOf(returned, address) {
   return new Call({ limit, key: keys, cost, plan, anchorDay, dryRun }, waitMs > 0 ? { max_wait_ms: waitMs } : {});
 }
 
-module.exports = { FORGEABLE, Guard, OPTIONS, Refusal, SKIP, denialOf, refusals };
+module.exports = { FORGEABLE, Guard, OPTIONS, Refusal, SKIP, denialOf, hasQuota, refusals };

@@ -2,7 +2,7 @@
 // Middleware for Express, Connect and node:http.
 
 const { expectFields } = require("./errors");
-const { FORGEABLE, Guard, OPTIONS, Refusal, SKIP, denialOf, refusals } = require("./guard");
+const { FORGEABLE, Guard, OPTIONS, Refusal, SKIP, denialOf, hasQuota, refusals } = require("./guard");
 const { followHandler } = require("./handler");
 
 /** @typedef {import("../index").HttpRequest} Req */
@@ -39,8 +39,7 @@ function rateLimit(options) {
       const ended = (/** @type {number | undefined} */ status) => {
         guard.core.returning(call, Promise.all([hold.release(), guard.refund(res, status, result)]));
       };
-      const hasQuota = result.period || result.results.some((part) => part.period);
-      if (hold.lease || counts || hasQuota) followHandler(req, res, ended, hold.lapse);
+      if (hold.lease || counts || hasQuota(result)) followHandler(req, res, ended, hold.lapse);
       return true;
     }
     if (!denied) return refuse(res, denialOf(result));

@@ -2,15 +2,17 @@
 /* global globalThis */
 // A fetch for a vendor's SDK. It is below the SDK's retries, so each attempt waits.
 
+const { coreOf } = require("./core");
 const { expectFields, wrongType } = require("./errors");
 const { SKIP } = require("./guard");
 const { pauseCall } = require("./pauses");
 const { pauseAfter } = require("./retry-after");
 const { Waiter } = require("./wait");
 
-/** @param {import("./core").Core} core @param {import("../index").PacedFetchOptions} options @returns {import("../index").PacedFetch} */
-function pacedFetch(core, options) {
-  expectFields("pacedFetch", options, ["limit", "key", "choose", "timeout", "fetch"]);
+/** @param {import("../index").PacedFetchOptions} options @returns {import("../index").PacedFetch} */
+function pacedFetch(options) {
+  expectFields("pacedFetch", options, ["client", "limit", "key", "choose", "timeout", "fetch"]);
+  const core = coreOf(options.client);
   const { choose, timeout, fetch = globalThis.fetch } = options;
   if (choose !== undefined && typeof choose !== "function") throw wrongType("choose", "a function", choose);
   if (typeof fetch !== "function") throw wrongType("fetch", "a function", fetch);

@@ -1,13 +1,17 @@
 "use strict";
 // Limits a handler that takes a Request and returns a Response, as in Hono and Next.js.
 
+const { AsyncLocalStorage } = require("./builtins").asyncHooks;
 const { RateLimited, expectFields, wrongType } = require("./errors");
-const { Guard, OPTIONS, Refusal, SKIP, denialOf, refusals } = require("./guard");
+const { Guard, OPTIONS, Refusal, SKIP, denialOf, hasQuota, refusals } = require("./guard");
 const { unref } = require("./timer");
 
 /** @typedef {import("../index").Result} Result */
 
 const UNREAD = 5000; // ms for which a body that nobody has begun to read keeps its slot. Other middleware may have dropped the response
+
+/** @type {import("node:async_hooks").AsyncLocalStorage<Request>} the request that a quota has counted. Middleware may pass on a copy */
+const billed = new AsyncLocalStorage();
 
 /**
  * @template {Request} Req
@@ -49,23 +53,25 @@ function withRateLimit(options, handler) {
     const address = clientAddress(request, rest);
     const choice = /** @type {unknown} */ (choose ? await choose(request, address, ...rest) : { limit });
     if (choice === SKIP) return serve(request, rest);
+    const original = billed.getStore() ?? request;
     const admission = await guard.admit(choice, address);
     if (admission instanceof Refusal) {
-      refusals.set(request, { status: admission.status, time: performance.now() });
+      refusals.set(original, { status: admission.status, time: performance.now() });
       return responseOf(admission);
     }
     const { call, result, hold } = admission;
     Object.assign(request, { tokenring: result });
     if (!result.allowed) {
-      refusals.set(request, { status: 429, time: performance.now() });
+      refusals.set(original, { status: 429, time: performance.now() });
       return described(denied ? await denied(request, ...rest) : responseOf(denialOf(result)), result);
     }
     try {
-      const response = described(await serve(request, rest), result);
-      await guard.refund(request, response.status, result);
+      const serving = hasQuota(result) ? billed.run(original, () => serve(request, rest)) : serve(request, rest);
+      const response = described(await serving, result);
+      await guard.refund(original, response.status, result);
       return hold.lease ? followBody(request, response, () => guard.core.returning(call, hold.release())) : response;
     } catch (error) {
-      await Promise.all([hold.release(), guard.refund(request, 500, result)]);
+      await Promise.all([hold.release(), guard.refund(original, 500, result)]);
       throw error;
     }
   };

@@ -6,6 +6,7 @@ Each check keeps an exchange of its own, and so its timeout and its failover.
 from __future__ import annotations
 
 import asyncio
+import math
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, replace
@@ -15,7 +16,8 @@ from ._http import FAILURES, READ_SIZE, Endpoint, Exchange, Message, Response
 from ._steps import Await, IfLate, Steps, T
 
 MAX_BODY = 1024  # bytes of a check that shares a request
-RETRY_AFTER = 60  # seconds without batches after one was not understood, as by an older node behind a load balancer
+MIN_TIMEOUT = 1  # seconds. A batch waits for its latest owner, which must not use up the time of the other checks
+RETRY_AFTER = 60  # seconds without batches after one has failed, as at an older node behind a load balancer
 
 
 class Uncancellable(asyncio.Task[T]):
@@ -48,7 +50,7 @@ class Batches:
         exchange = step.exchange
         if exchange.carrier is None:
             self.members[exchange] = _Member(step.if_late)
-            self._batch_for(exchange).add(exchange)
+            self._batch_for(exchange, step.timer.timeout).add(exchange)
         while (member := self.members.get(exchange)) and (seconds := step.next_slice()):
             began = time.monotonic()
             member.woken = self.loop.create_future()
@@ -59,10 +61,11 @@ class Batches:
                 alarm.cancel()
             step.timer.count_slice(began)
 
-    def _batch_for(self, exchange: Exchange) -> _Batch:
+    def _batch_for(self, exchange: Exchange, timeout: float) -> _Batch:
         endpoint, message = exchange.endpoint, exchange.message
         essential = isinstance(asyncio.current_task(), Uncancellable)
-        if not (endpoint.takes_batches and 0 < len(message.body) <= MAX_BODY):
+        may_share = endpoint.takes_batches and timeout >= MIN_TIMEOUT and 0 < len(message.body) <= MAX_BODY
+        if not may_share:
             return _Batch(self, essential)
         key = endpoint, message.headers, essential
         if key not in self.gathering:
@@ -111,11 +114,17 @@ class _Batch:
             return
         states = {self._batches.members[one].state for one in self._exchanges}
         if states <= {"closed"}:
-            asyncio.Task[None].cancel(self._task)  # even an Uncancellable
+            self._cancel()
         elif "waiting" not in states:
             self._wire.stop_sending()
         elif not self._wire.sent:
             self._wire.message = self._message()
+
+    def _cancel(self) -> None:
+        if isinstance(self._task, Uncancellable):
+            super(Uncancellable, self._task).cancel()
+        else:
+            self._task.cancel()
 
     async def _send(self) -> None:
         if not self._exchanges:
@@ -128,9 +137,11 @@ class _Batch:
         exchanges, self._exchanges = self._exchanges, []
         if isinstance(wire.outcome, Response):
             self._deliver(wire.endpoint, wire.outcome, exchanges)
-        else:
-            for exchange in exchanges:
-                self._batches.end(exchange, wire.outcome)
+            return
+        if len(exchanges) > 1 and wire.sent:
+            _suspend(wire.endpoint, in_doubt=True)
+        for exchange in exchanges:
+            self._batches.end(exchange, wire.outcome)
 
     async def _transfer(self, wire: Exchange) -> None:
         loop, connection = self._batches.loop, wire.connection
@@ -158,6 +169,7 @@ class _Batch:
                 endpoint.takes_batches = "headers" in response.body and time.monotonic() >= endpoint.no_batches_before
             batches.end(exchanges[0], response)
         elif response.status == 200 and isinstance(results, list) and len(results) == len(exchanges):
+            endpoint.has_decided_a_batch = True
             for exchange, result in zip(exchanges, results):
                 batches.end(exchange, _response_of(result))
         else:
@@ -166,11 +178,9 @@ class _Batch:
 
     def _fall_back(self, exchange: Exchange, response: Response) -> None:
         """Sends a check alone if its batch was refused as a whole."""
-        is_awaited = self._batches.members[exchange].state == "waiting"
-        if is_awaited:  # otherwise the node may have dropped the batch
-            exchange.endpoint.takes_batches = False
-            exchange.endpoint.no_batches_before = time.monotonic() + RETRY_AFTER
-        if is_awaited and 300 <= response.status < 500:
+        took_nothing = 300 <= response.status < 500
+        _suspend(exchange.endpoint, in_doubt=not took_nothing)
+        if took_nothing and self._batches.members[exchange].state == "waiting":
             _Batch(self._batches, self._essential).add(exchange)
         else:
             self._batches.end(exchange, response)
@@ -181,6 +191,12 @@ class _Batch:
             self._wire.close_socket()
         while self._exchanges:
             self._batches.end(self._exchanges.pop(), ConnectionError("the request was cancelled"))
+
+
+def _suspend(endpoint: Endpoint, in_doubt: bool) -> None:
+    """Stops batches after one has failed. A gateway that has lost the first may pass only lone checks, so it gets no second."""
+    endpoint.takes_batches = False
+    endpoint.no_batches_before = math.inf if in_doubt and not endpoint.has_decided_a_batch else time.monotonic() + RETRY_AFTER
 
 
 def _response_of(result: object) -> Response:

@@ -17,6 +17,8 @@ KEEP_ALIVE = 30  # seconds; a node closes idle connections later
 READ_SIZE = 64 << 10  # bytes
 MAX_RESPONSE = 1 << 20  # bytes; far more than a node sends
 
+_ANY_REQUEST = h11.Request(method="GET", target="/", headers=[("Host", "node")])
+
 
 @dataclass(slots=True)
 class Message:
@@ -49,6 +51,7 @@ class Endpoint:
         self._closed = False
         self.takes_batches = False  # as the last lone check has shown
         self.no_batches_before = 0.0  # on the monotonic clock
+        self.has_decided_a_batch = False
         self.gathering = False  # a batch for it has yet to be sent
 
     def connection(self) -> Connection:
@@ -166,14 +169,14 @@ class Exchange:
         plain = tls.decrypt(data) if tls and data else data
         if data and not plain:
             return
-        http = self._parser = self._parser or h11.Connection(h11.CLIENT)
+        http = self._parser = self._parser or _new_parser()
         http.receive_data(plain)
         while not isinstance(event := http.next_event(), h11.EndOfMessage):
             if isinstance(event, h11.Response):
                 self._head = event
             elif isinstance(event, h11.Data):
                 self._received += event.data
-            else:
+            elif not isinstance(event, h11.InformationalResponse):
                 return
             if len(self._received) > MAX_RESPONSE:
                 raise ConnectionError("the response is too long")
@@ -212,6 +215,13 @@ class Exchange:
         connection, self._connection = self._connection, None
         if connection:
             connection.sock.close()
+
+
+def _new_parser() -> h11.Connection:
+    """h11 expects a 1xx response only after a request. Building the real one for it would validate the same headers each time."""
+    parser = h11.Connection(h11.CLIENT)
+    parser.send(_ANY_REQUEST)
+    return parser
 
 
 def _parse(text: bytes) -> dict[str, object]:

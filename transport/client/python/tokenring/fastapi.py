@@ -119,7 +119,9 @@ def _dependency(
         chosen = function(connection) if function else None
         return await admit(connection, await chosen if inspect.isawaitable(chosen) else chosen)
 
-    return depending if function and not _takes_only_the_request(function) else calling
+    if function and not _takes_only_the_request(function):
+        return depending
+    return calling
 
 
 def _takes_only_the_request(function: Callable[..., Any]) -> bool:
