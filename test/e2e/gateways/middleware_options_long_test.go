@@ -170,7 +170,7 @@ func TestEveryMiddlewareOptionIsDocumented(t *testing.T) {
 		wantColumn(column, strings.Fields(python[i]))
 	}
 
-	_, accepted, _ := strings.Cut(readDoc(t, "../transport/client/nodejs/lib/middleware.js"), `expectFields("rateLimit", options, ["`)
+	_, accepted, _ := strings.Cut(readDoc(t, "../transport/client/nodejs/lib/guard.js"), `const OPTIONS = ["`)
 	accepted, _, _ = strings.Cut(accepted, `"]`)
 	wantColumn(express, strings.Split(accepted, `", "`))
 
