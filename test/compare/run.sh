@@ -42,6 +42,6 @@ fi
 if [[ "$*" != *-only* || "$*" == *F31* ]]; then
 	libraries=$(test/scripts/libraries.sh)
 	export PATH=$libraries/bin:$PATH NODE_PATH=$libraries/node_modules
-	git archive --prefix released/ "${releases[-1]}" transport/client | tar -x -C "$bin"
+	git archive --prefix released/ "${releases[-1]}" transport/client/{python,nodejs} | tar -x -C "$bin"
 fi
 "$bin/compare" -dir "$bin" -releases "${releases[*]}" "$@"
