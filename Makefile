@@ -61,8 +61,10 @@ example: build ## Starts the example application, with plans, a login and invoic
 # Linking takes seconds, so the tests of all packages share one binary. make lint runs vet.
 TEST_BINARY := $(CURDIR)/bin/test/tokenring
 TEST = TEST_BINARY='$(TEST_BINARY)' go test -vet=off
+# These saturate a core, or time a failover under a steady load. With a fraction of a core, that load leaves no time to move partitions.
+ALONE = Million|MemoryOfWaitingBatches|WorkersShareAVendor|^Test(SplitAndHeal|MinNodesHoldsTheLimitInASplit|(Kill|Silence|Standstill)UnderLoad|ZoneKill)
 # The packages of -whole download tools. The first ones in SYSTEM take longest. make test-containers runs those of compose.
-SIDE_BY_SIDE = TEST_BINARY='$(TEST_BINARY)' go run ./test/internal/testrun $(TEST_JSON) -whole '/(dist|released)$$' -alone 'Million|MemoryOfWaitingBatches|WorkersShareAVendor'
+SIDE_BY_SIDE = TEST_BINARY='$(TEST_BINARY)' go run ./test/internal/testrun $(TEST_JSON) -whole '/(dist|released)$$' -alone '$(ALONE)'
 SYSTEM = ./test/e2e/nemesis ./test/e2e/dist ./test/upgrade $(shell go list ./test/... | grep -vE '/(simulation(/repeatable)?|compose)$$')
 # Go caches the results of the simulation and of unit tests while their code is unchanged, unless SEED is set, which may be
 # "fresh". The system tests and the simulation with the race detector always run, since they explore other schedules each time.
