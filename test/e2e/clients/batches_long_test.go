@@ -20,12 +20,12 @@ import (
 
 var batching = []string{"asyncio", "nodejs"}
 
-// splitBatches returns a client behind a load balancer that gives lone checks to one node, and batches to another.
+// splitBatches returns a client behind a load balancer that gives lone checks and empty batches to one node, and batches to another.
 func splitBatches(t *testing.T, d *driver, lone, batched *harness.Node) (c client, batches *atomic.Int64) {
 	batches = new(atomic.Int64)
 	server := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
 		target := lone
-		if r.In.URL.Path == "/v1/checks" {
+		if r.In.URL.Path == "/v1/checks" && r.In.ContentLength > int64(len(`{"checks":[]}`)) {
 			batches.Add(1)
 			target = batched
 		}
@@ -98,7 +98,10 @@ func TestGatewayThatLosesBatches(t *testing.T) {
 			}
 			c := d.connectAt("deny", patient, gateway.Listener.Addr().String())
 			wait.For(t, harness.Slow, "a batch", func() bool {
-				_, batched := flood(c)
+				allowed, batched := flood(c)
+				if allowed != 100 {
+					t.Errorf("%s: %d of 100 were allowed while the client tried a batch", name, allowed)
+				}
 				return batched
 			})
 			if allowed, batched := flood(c); allowed != 100 || batched {
@@ -115,6 +118,8 @@ func TestLateBatchesAreNotBilled(t *testing.T) {
 				n, d := startNode(t), startDriver(t, name)
 				w := startWire(t, d, n, "127.0.0.1:0")
 				c := d.connectAt("deny", brief, w.addr)
+				c.awaitNode(t)
+				together(30, func(int) reply { return c.call("check", check{Limit: "large", Key: "k"}) }) // the client then tries an empty batch
 				c.awaitNode(t)
 				resume := n.Continue
 				if late == "request" {

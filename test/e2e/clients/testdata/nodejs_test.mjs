@@ -402,7 +402,7 @@ test("a check that gives up leaves its batch: unsent it is left out, and sent it
       return carrier;
     },
   });
-  Object.assign(batches, { supported: true, inFlight: 1 });
+  Object.assign(batches, { supported: true, proven: true, inFlight: 1 });
   const ifLate = (late) => undone.push(late.reply.body);
   const [first, second, third] = ["1", "2", "3"].map((body) => batches.send({ body, headers: {}, ifLate }, 1000));
   batches.flush();

@@ -885,7 +885,9 @@ class Batches(unittest.IsolatedAsyncioTestCase):
             await send(sock, data)
 
         async with tokenring.AsyncClient(URL, timeout=60, on_failure="deny") as client:
-            await client.check("tokens", "batch", cost=0)
+            with mock.patch.object(loop, "sock_sendall", wraps=send) as sent:
+                while not any(b'{"checks":[{' in call.args[1] for call in sent.call_args_list):
+                    await asyncio.gather(*(client.check("tokens", "batch", cost=0) for _ in range(2)))
             with mock.patch.object(loop, "sock_sendall", send_and_cancel):
                 checks = [asyncio.create_task(client.check("tokens", "batch", cost=cost)) for cost in (1, 2, 4)]
                 self.assertEqual([(await checks[0]).used, (await checks[2]).used, len(requests)], [1, 7, 1])

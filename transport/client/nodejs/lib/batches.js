@@ -80,8 +80,10 @@ class Batches {
     /** @type {Map<string, Member[]>} by their header Prefer */
     this.gathering = new Map();
     this.supported = false; // as the last lone check has shown
-    this.notBefore = 0;
-    this.hasDecidedABatch = false;
+    this.proven = false; // an empty batch has passed, and no batch has failed since
+    this.nextProbeAt = 0;
+    /** @type {Exchange | undefined} */
+    this.probe = undefined;
     this.inFlight = 0; // requests
   }
 
@@ -90,8 +92,10 @@ class Batches {
     if (!request.body) return this.endpoint.send(request, false);
     const member = new Member(this, request), { prefer } = request.headers;
     const mayShare = this.supported && timeout >= MIN_TIMEOUT && request.body.length <= MAX_BODY;
-    if (!mayShare || this.inFlight === 0) {
+    const hasCompany = mayShare && this.inFlight > 0;
+    if (!hasCompany || !this.proven) {
       this.dispatch([member]);
+      if (hasCompany) this.prove(request);
       return member;
     }
     if (this.gathering.size === 0) setImmediate().then(() => this.flush());
@@ -100,6 +104,21 @@ class Batches {
     members.push(member);
     if (members.length === MAX_MEMBERS) this.flush();
     return member;
+  }
+
+  /**
+   * Sends an empty batch, which costs no check if a gateway passes only lone ones.
+   * @param {Request} like
+   */
+  prove(like) {
+    if (performance.now() < this.nextProbeAt) return;
+    this.suspend();
+    this.probe?.close();
+    const probe = (this.probe = this.endpoint.send(batchOf(like, []), true));
+    probe.ended.then(() => {
+      if (this.probe === probe) this.probe = undefined;
+      this.proven = Array.isArray(probe.reply?.body.results);
+    });
   }
 
   flush() {
@@ -111,7 +130,8 @@ class Batches {
   dispatch(gathered) {
     const members = gathered.filter((member) => member.state === "waiting");
     if (members.length === 0) return;
-    const carrier = this.endpoint.send(requestOf(members), false);
+    const [{ request }] = members;
+    const carrier = this.endpoint.send(members.length === 1 ? request : batchOf(request, members), false);
     const batch = { carrier, members };
     for (const member of members) member.batch = batch;
     this.inFlight++;
@@ -126,7 +146,7 @@ class Batches {
   /** @param {Exchange} carrier @param {Member} member */
   endLone({ reply, error, instrumented }, member) {
     const isDecided = reply && "allowed" in reply.body;
-    if (isDecided) this.supported = "headers" in reply.body && !instrumented && performance.now() >= this.notBefore;
+    if (isDecided) this.supported = "headers" in reply.body && !instrumented;
     member.end(reply, error);
   }
 
@@ -135,32 +155,25 @@ class Batches {
     if (instrumented) this.supported = false;
     const results = reply?.status === 200 && reply.body.results;
     if (Array.isArray(results) && results.length === members.length) {
-      this.hasDecidedABatch = true;
       members.forEach((member, at) => member.end(replyOf(objectOf(results[at]))));
       return;
     }
     const tookNothing = reply !== undefined && reply.status >= 300 && reply.status < 500;
-    if (sent) this.suspend(!tookNothing);
+    if (sent) this.suspend();
     for (const member of members) {
       if (tookNothing && member.state === "waiting") this.dispatch([member]);
       else member.end(reply, error);
     }
   }
 
-  /**
-   * Stops batches after one has failed. A gateway that has lost the first may pass only lone checks, so it gets no second.
-   * @param {boolean} inDoubt
-   */
-  suspend(inDoubt) {
-    this.supported = false;
-    this.notBefore = inDoubt && !this.hasDecidedABatch ? Infinity : performance.now() + RETRY_AFTER;
+  suspend() {
+    this.proven = false;
+    this.nextProbeAt = performance.now() + RETRY_AFTER;
   }
 }
 
-/** @param {Member[]} members */
-function requestOf(members) {
-  const [{ request }] = members;
-  if (members.length === 1) return request;
+/** @param {Request} request gives the headers @param {Member[]} members */
+function batchOf(request, members) {
   return { ...request, path: "/v1/checks?prefer=each", body: `{"checks":[${members.map((member) => member.request.body).join(",")}]}` };
 }
 

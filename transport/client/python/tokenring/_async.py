@@ -184,7 +184,7 @@ class AsyncClient(ClientBase):
         loop = asyncio.get_running_loop()
         state = self._loops.get(loop)
         if state is None:  # test clients and task queues start a new loop for each call
-            state = self._loops[loop] = _Loop(Batches(loop, lambda steps: self._spawn(self._run(steps))))
+            state = self._loops[loop] = _Loop(Batches(loop, lambda steps, essential: self._spawn(self._run(steps), essential)))
             for other in list(self._loops):
                 if other.is_closed():
                     self._loops.pop(other, None)

@@ -6,14 +6,13 @@ Each check keeps an exchange of its own, and so its timeout and its failover.
 from __future__ import annotations
 
 import asyncio
-import math
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Literal
 
 from ._http import FAILURES, READ_SIZE, Endpoint, Exchange, Message, Response
-from ._steps import Await, IfLate, Steps, T
+from ._steps import Await, IfLate, Steps, T, Timer
 
 MAX_BODY = 1024  # bytes of a check that shares a request
 MIN_TIMEOUT = 1  # seconds. A batch waits for its latest owner, which must not use up the time of the other checks
@@ -41,8 +40,8 @@ class _Member:
 class Batches:
     """The requests of one event loop."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, spawn: Callable[[Steps[None]], object]) -> None:
-        self.loop, self.spawn = loop, spawn
+    def __init__(self, loop: asyncio.AbstractEventLoop, spawn: Callable[[Steps[None], bool], object]) -> None:
+        self.loop, self.spawn = loop, spawn  # its second argument says whether the steps are essential
         self.gathering: dict[tuple[Endpoint, str, bool], _Batch] = {}  # by the headers, and by whether it is essential
         self.members: dict[Exchange, _Member] = {}  # those without an outcome
 
@@ -65,7 +64,11 @@ class Batches:
         endpoint, message = exchange.endpoint, exchange.message
         essential = isinstance(asyncio.current_task(), Uncancellable)
         may_share = endpoint.takes_batches and timeout >= MIN_TIMEOUT and 0 < len(message.body) <= MAX_BODY
-        if not may_share:
+        if not may_share or not endpoint.passes_batches:
+            has_company = may_share and len(self.members) > 1
+            if has_company and time.monotonic() >= endpoint.next_probe_at:
+                _suspend(endpoint)
+                self.spawn(_prove(endpoint, message, timeout), False)
             return _Batch(self, essential)
         key = endpoint, message.headers, essential
         if key not in self.gathering:
@@ -84,7 +87,7 @@ class Batches:
         member.wake()
         is_orphan = member.state == "closed" and isinstance(outcome, Response)  # the others have kept the connection open
         if is_orphan and member.if_late:
-            self.spawn(member.if_late(exchange))
+            self.spawn(member.if_late(exchange), True)
 
 
 class _Batch:
@@ -139,7 +142,7 @@ class _Batch:
             self._deliver(wire.endpoint, wire.outcome, exchanges)
             return
         if len(exchanges) > 1 and wire.sent:
-            _suspend(wire.endpoint, in_doubt=True)
+            _suspend(wire.endpoint)
         for exchange in exchanges:
             self._batches.end(exchange, wire.outcome)
 
@@ -157,19 +160,15 @@ class _Batch:
 
     def _message(self) -> Message:
         first = self._exchanges[0].message
-        if len(self._exchanges) == 1:
-            return first
-        checks = b",".join(exchange.message.body for exchange in self._exchanges)
-        return replace(first, target=first.target.removesuffix("/check") + "/checks?prefer=each", body=b'{"checks":[%s]}' % checks)
+        return first if len(self._exchanges) == 1 else _batch_of(first, self._exchanges)
 
     def _deliver(self, endpoint: Endpoint, response: Response, exchanges: list[Exchange]) -> None:
         batches, results = self._batches, response.body.get("results")
         if len(exchanges) == 1:
             if "allowed" in response.body:
-                endpoint.takes_batches = "headers" in response.body and time.monotonic() >= endpoint.no_batches_before
+                endpoint.takes_batches = "headers" in response.body
             batches.end(exchanges[0], response)
         elif response.status == 200 and isinstance(results, list) and len(results) == len(exchanges):
-            endpoint.has_decided_a_batch = True
             for exchange, result in zip(exchanges, results):
                 batches.end(exchange, _response_of(result))
         else:
@@ -179,7 +178,7 @@ class _Batch:
     def _fall_back(self, exchange: Exchange, response: Response) -> None:
         """Sends a check alone if its batch was refused as a whole."""
         took_nothing = 300 <= response.status < 500
-        _suspend(exchange.endpoint, in_doubt=not took_nothing)
+        _suspend(exchange.endpoint)
         if took_nothing and self._batches.members[exchange].state == "waiting":
             _Batch(self._batches, self._essential).add(exchange)
         else:
@@ -193,10 +192,24 @@ class _Batch:
             self._batches.end(self._exchanges.pop(), ConnectionError("the request was cancelled"))
 
 
-def _suspend(endpoint: Endpoint, in_doubt: bool) -> None:
-    """Stops batches after one has failed. A gateway that has lost the first may pass only lone checks, so it gets no second."""
-    endpoint.takes_batches = False
-    endpoint.no_batches_before = math.inf if in_doubt and not endpoint.has_decided_a_batch else time.monotonic() + RETRY_AFTER
+def _batch_of(like: Message, exchanges: list[Exchange]) -> Message:
+    checks = b",".join(exchange.message.body for exchange in exchanges)
+    return replace(like, target=like.target.removesuffix("/check") + "/checks?prefer=each", body=b'{"checks":[%s]}' % checks)
+
+
+def _prove(endpoint: Endpoint, like: Message, timeout: float) -> Steps[None]:
+    """Sends an empty batch, which costs no check if a gateway passes only lone ones."""
+    probe = Exchange(endpoint, _batch_of(like, []))
+    try:
+        yield Await(probe, Timer(timeout), timeout)
+    finally:
+        probe.close()
+    endpoint.passes_batches = isinstance(probe.outcome, Response) and "results" in probe.outcome.body
+
+
+def _suspend(endpoint: Endpoint) -> None:
+    endpoint.passes_batches = False
+    endpoint.next_probe_at = time.monotonic() + RETRY_AFTER
 
 
 def _response_of(result: object) -> Response:

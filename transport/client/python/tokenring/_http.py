@@ -50,8 +50,8 @@ class Endpoint:
         self._idle: list[Connection] = []
         self._closed = False
         self.takes_batches = False  # as the last lone check has shown
-        self.no_batches_before = 0.0  # on the monotonic clock
-        self.has_decided_a_batch = False
+        self.passes_batches = False  # an empty batch has passed, and no batch has failed since
+        self.next_probe_at = 0.0  # for an empty batch, on the monotonic clock
         self.gathering = False  # a batch for it has yet to be sent
 
     def connection(self) -> Connection:
