@@ -89,6 +89,23 @@ func TestEveryField(t *testing.T) {
 				}
 				_, answer, _ := cli("set", "file", other, "-o", "json")
 				shows("after an edit of another field", answer)
+
+				reload := func(more string) {
+					file, err := limits.Parse([]byte("limits: [{name: open, "+of+"}, {name: merged"+text+more+"}]"), limits.Allow)
+					if err != nil {
+						t.Fatal(err)
+					}
+					r.Reload(file)
+				}
+				reload("")
+				cli("set", "merged", other)
+				if f.Name == "on_failure" {
+					reload(", identify: header:X-User")
+				} else {
+					reload(", on_failure: deny")
+				}
+				_, answer, _ = cli("get", "merged", "-o", "json")
+				shows("after a command and the file have changed other fields", answer)
 			}
 
 			_, fileErr = limits.Parse(fmt.Appendf(nil, "limits: [{name: a, %s, overrides: [{key: k%s}]}]", of, text), limits.Allow)

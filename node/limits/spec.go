@@ -462,25 +462,3 @@ func (t *Terms) spec() (s Spec) {
 	}
 	return s
 }
-
-// fields converts the terms back to a Spec with all fields of the limit or override.
-func (t *Terms) fields() Spec {
-	s, x := t.spec(), t.Extras.Terms()
-	s.Secret, s.Shadow = t.Secret, t.Shadow
-	for to, text := range map[**string]string{
-		&s.Timezone: t.Timezone, &s.Hold: t.Hold, &s.OnFailure: t.OnFailure, &s.MaxWait: x.MaxWait, &s.Lockout: x.Lockout,
-		&s.Plans: x.Plans, &s.KeepUsage: x.KeepUsage, &s.NotifyAt: x.NotifyAt, &s.Expires: x.Expires, &s.Then: x.Then,
-		&s.MaxPause: x.MaxPause, &s.ColocateWith: x.ColocateWith,
-	} {
-		if text != "" {
-			*to = &text
-		}
-	}
-	if t.Identify != "" {
-		s.Identify = new("header:" + t.Identify)
-	}
-	if x.PlanFrom != "" {
-		s.PlanFrom = new("header:" + x.PlanFrom)
-	}
-	return s
-}

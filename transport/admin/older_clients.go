@@ -24,27 +24,9 @@ func sendsYAMLAsJSON(r *http.Request, body []byte) bool {
 // since the release after v0.4.0.
 const knownFieldsHeader = "X-RateLimit-Known-Fields"
 
-// newerFieldsOf returns the names of the fields that are set in e, and that the CLI of v0.1.0 or v0.2.0 does not know.
-// The entry may be nil.
-func newerFieldsOf(e *limits.Entry) (names []string) {
-	if e == nil {
-		return nil
-	}
-	extra := e.Extras.Terms()
-	for _, f := range []struct {
-		name string
-		has  bool
-	}{
-		{"window", e.Window != ""}, {"secret", e.Secret}, {"max_wait", extra.MaxWait != ""}, {"lockout", extra.Lockout != ""},
-		{"plans", extra.Plans != ""}, {"plan_from", extra.PlanFrom != ""}, {"plan", extra.Plan != ""},
-		{"anchor_day", extra.AnchorDay != 0}, {"keep_usage", extra.KeepUsage != ""}, {"expires", extra.Expires != ""},
-		{"notify_at", extra.NotifyAt != ""}, {"max_pause", extra.MaxPause != ""}, {"colocate_with", extra.ColocateWith != ""},
-	} {
-		if f.has {
-			names = append(names, f.name)
-		}
-	}
-	return names
+// newerFields returns the names of the fields that the CLI of v0.1.0 or v0.2.0 does not know. It leaves out `then`, which needs `expires`.
+func newerFields() []string {
+	return fieldsExcept("rate", "burst", "quota", "timezone", "concurrent", "hold", "unlimited", "on_failure", "identify", "shadow", "then")
 }
 
 // A sender describes the client that has sent an edit. The zero value stands for one that knows all fields.
@@ -56,7 +38,7 @@ type sender struct {
 // senderOfApply recognizes the sender of a limits file.
 func senderOfApply(r *http.Request, body []byte) sender {
 	if sendsYAMLAsJSON(r, body) {
-		return sender{unknown: allFields(), isYAML: true}
+		return sender{unknown: newerFields(), isYAML: true}
 	}
 	return namedSender(r)
 }
@@ -66,7 +48,7 @@ func senderOfSet(r *http.Request, body []byte) sender {
 	// The YAML body of "tokenring limits set" in v0.1.0 and v0.2.0 begins with the name or the key.
 	beginsWithID := bytes.HasPrefix(body, []byte("name: ")) || bytes.HasPrefix(body, []byte("key: "))
 	if sendsYAMLAsJSON(r, body) && beginsWithID {
-		return sender{unknown: allFields(), isYAML: true}
+		return sender{unknown: newerFields(), isYAML: true}
 	}
 	s := namedSender(r)
 	if r.UserAgent() == "tokenring" && rejectPreconditions(r) == nil {
@@ -79,8 +61,7 @@ func senderOfSet(r *http.Request, body []byte) sender {
 // namedSender recognizes the CLI of v0.3.0 or later by its headers.
 func namedSender(r *http.Request) sender {
 	if list := r.Header.Get(knownFieldsHeader); list != "" {
-		known := strings.Split(list, ",")
-		return sender{unknown: slices.DeleteFunc(allFields(), func(name string) bool { return slices.Contains(known, name) })}
+		return sender{unknown: fieldsExcept(strings.Split(list, ",")...)}
 	}
 	if r.UserAgent() == "tokenring" {
 		return sender{unknown: []string{"max_pause", "colocate_with"}}
@@ -88,11 +69,24 @@ func namedSender(r *http.Request) sender {
 	return sender{}
 }
 
-func allFields() []string { return limits.FieldNames(limits.InLimit | limits.InOverride) }
+func fieldsExcept(known ...string) []string {
+	return slices.DeleteFunc(limits.FieldNames(limits.InLimit|limits.InOverride), func(name string) bool { return slices.Contains(known, name) })
+}
 
 // drops returns the names of the fields that are set in e, and that the sender does not know. The entry may be nil.
-func (s sender) drops(e *limits.Entry) []string {
-	return slices.DeleteFunc(newerFieldsOf(e), func(name string) bool { return !slices.Contains(s.unknown, name) })
+func (s sender) drops(e *limits.Entry) (names []string) {
+	if e == nil || len(s.unknown) == 0 {
+		return nil
+	}
+	var shown limits.Spec
+	text, _ := json.Marshal(limitOf(e)) // neither call can fail for these types
+	_ = json.Unmarshal(text, &shown)
+	for f := range limits.Fields(limits.InLimit | limits.InOverride) {
+		if f.Of(&shown).Given() && slices.Contains(s.unknown, f.Name) {
+			names = append(names, f.Name)
+		}
+	}
+	return names
 }
 
 // checkSet returns an error if a limit or an override has fields that the sender does not know. It would write the
