@@ -15,7 +15,7 @@
 // bucket, and Redis has it even if no node has a disk. It is not part of the limits, since their rollback is what it
 // guards against. Dates are Unix nanoseconds.
 //
-// era.go has the data and the rules, book.go records checks, sync.go merges, gaps.go lists and accepts, and protect.go
+// era.go has the data, verdict.go the rules, book.go records checks, sync.go merges, gaps.go lists and accepts, and protect.go
 // serves the registry of limits.
 package billing
 

@@ -40,24 +40,9 @@ func (b *Book) Gaps(name string) (all []usage.Interval) {
 	if h == nil {
 		return nil
 	}
-	own := h.find(w.billing)
-	hasUncounted := own != nil && own.Uncounted != 0
 	for _, e := range h.Eras {
-		if e.billing == w.billing {
-			continue
-		}
-		from, to := h.damage(e, w)
-		switch field := e.risk(w, now); {
-		case movesUsage(field): // the edit has changed the periods or buckets, so usage of any time may be missing
-			from, to = 0, now
-		case field != "" && hasUncounted: // without keep_usage, checks that fail open are never counted
-			from, to = min(from, own.First), now
-		}
-		if now-to < editSpread { // extend the gap: another node may still use e's definition, and reports that only once per second
-			to = now
-		}
-		if to != 0 {
-			all = append(all, e.interval(name, from, to))
+		if v := h.judge(e, w, now); v.to != 0 {
+			all = append(all, e.interval(name, v.from, v.to))
 		}
 	}
 	for _, r := range h.Resets {
@@ -75,12 +60,8 @@ func (b *Book) Erased() map[string]int64 {
 	now, until := b.now().UnixNano(), map[string]int64{}
 	for name, h := range b.histories {
 		for _, e := range h.Eras {
-			erases := h.has(func(billed *era) bool {
-				return billed.isBilled(now) && movesUsage(billed.billing.Conflict(e.billing)) && e.ranAfter(billed.First)
-			})
-			replacesUnrecordedQuota := h.firstQuotaCheck() == 0 && h.Created != 0 && e.ranAfter(h.Created)
-			if (erases || replacesUnrecordedQuota) && !e.isCovered() {
-				until[name] = max(until[name], e.Last+editSpread)
+			if v := h.judge(e, b.watchOf(name), now); v.erasedUntil != 0 {
+				until[name] = max(until[name], v.erasedUntil)
 			}
 		}
 	}
@@ -96,8 +77,8 @@ func (b *Book) AtRisk() (all []usage.OpenGap) {
 	for name, h := range b.histories {
 		w := b.watchOf(name)
 		for _, e := range h.Eras {
-			if field := e.risk(w, now); field != "" {
-				all = append(all, h.explain(e, w, field, now))
+			if v := h.judge(e, w, now); v.risk != noConflict {
+				all = append(all, h.explain(e, w, v.risk, now))
 			}
 		}
 	}
@@ -105,14 +86,14 @@ func (b *Book) AtRisk() (all []usage.OpenGap) {
 }
 
 // explain returns the gap, with message and remedy, for billed usage that a change of the given field puts at risk.
-func (h *History) explain(e *era, w *watch, field string, now int64) usage.OpenGap {
-	change := "has another " + field
+func (h *History) explain(e *era, w *watch, field conflict, now int64) usage.OpenGap {
+	change := "has another " + string(field)
 	switch {
 	case w.since == 0:
 		change = "is deleted"
-	case field == "quota":
+	case field == otherPeriod:
 		change = "has another kind or period"
-	case field == "keep_usage":
+	case field == shorterKeep:
 		change = "has lost or shortened its keep_usage"
 	}
 	begin, _ := e.billing.Quota.Period(time.Unix(0, e.Last))
@@ -135,11 +116,12 @@ func (b *Book) IsAtRisk(name string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := b.follow()
-	e := b.histories[name].protected(now)
-	if e != nil && e.risk(b.watchOf(name), now) == "" {
+	h := b.histories[name]
+	isAtRisk := func(e *era) bool { return h.judge(e, b.watchOf(name), now).risk != noConflict }
+	if e := h.protected(now); e != nil && !isAtRisk(e) {
 		return false
 	}
-	return b.histories[name].has(func(e *era) bool { return e.risk(b.watchOf(name), now) != "" })
+	return h.has(isAtRisk)
 }
 
 // Accept records that an operator accepts the gap with an id, and returns it. It reports false if the book has no such gap.

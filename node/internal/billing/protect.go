@@ -209,8 +209,7 @@ func (b *Book) Discard(next *limits.Entry, by string) (found bool) {
 	for _, e := range h.Eras {
 		// Usage that was counted without keep_usage has carried over into the billed usage, so its loss is accepted too.
 		// The exception is a definition that reports already list as a separate gap.
-		_, damagedUntil := h.damage(e, w)
-		isPart := e.billing.Keep() > 0 || (e.billing.Quota.IsQuota() && damagedUntil == 0)
+		isPart := e.billing.Keep() > 0 || (e.billing.Quota.IsQuota() && !h.judge(e, w, now).hasDamaged)
 		if isPart && conflicts(e) {
 			b.accept(next.Limit, e, by, "--discard-usage", now)
 		}
