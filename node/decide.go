@@ -370,7 +370,7 @@ func unlockCost(l bucket.Limit, mayBePaused bool) int64 {
 func chargeIfMetered(t *bucket.Take, r *limits.Rule) {
 	if r.Metered && t.Op() == bucket.OpTake {
 		t.Charge = true
-		t.Locks = !r.Unlimited && r.Limit.Options().Lockout > 0
+		t.Locks = !r.Unlimited && (r.Limit.Options().Lockout > 0 || r.HasPlans())
 	}
 }
 

@@ -62,16 +62,17 @@ local function remember(held, heldNamed, reply, stop, isBilled, used)
   local quota, running = unlimited and -1 or math.max(reply[2], covered(lastQuota, used)), isRunning(lastStop, stop)
   if running and owed > 0 then return held end
   local denied = not charge and reply[1] == 0
+  local corrects = charge and running and not flags:find('[ln]') and plan == '' and (ARGV[29] or '') == '' -- as Request.isChargeWithoutPlan
   if plan == '' and flags:find('o') then
     plan = running and lastPlan or ''
-  elseif plan == '' and lastPlan ~= '' and (denied or cost == 0) then
+  elseif plan == '' and lastPlan ~= '' and (denied or cost == 0 or corrects) then
     plan, quota = lastPlan, lastQuota
   end
   if running and denied and plan == lastPlan and quota >= 0 and (lastQuota < 0 or lastQuota > quota) then
     quota = lastQuota
   end
   if (ARGV[25] or '0') ~= '0' then day = ARGV[25] end
-  local named = cost == 0 and held and (heldNamed or lastPlan) or ARGV[29] or ARGV[27] or ''
+  local named = (cost == 0 or corrects) and held and (heldNamed or lastPlan) or ARGV[29] or ARGV[27] or ''
   if named ~= plan and named ~= heldNamed then
     redis.call('HSET', KEYS[1], 'named', named)
   elseif named == plan and heldNamed then

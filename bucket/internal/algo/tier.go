@@ -195,7 +195,7 @@ func (b *Cell) recordTier(req *Request, o *Response, used int64, now calendar.Mo
 		next.Quota = last.Quota
 	}
 	// A charge of zero comes from an operator or confirms an earlier take, so it does not change the plan that the caller named.
-	if req.Cost == 0 && last.End != 0 {
+	if (req.Cost == 0 && last.End != 0) || (isCurrent && req.isChargeWithoutPlan()) {
 		next.Named = last.Named
 	}
 	b.setTier(next, isCurrent)
@@ -210,8 +210,14 @@ func (b *Cell) storesTierOf(req *Request) bool {
 	return !tier.StandIn && !ordinary && !tooLong
 }
 
-// inheritPlan keeps the stored plan, last.Plan, in t if the request has no plan, and either runs under a per-key
-// override or uses no tokens. IsCurrent says that last belongs to the current period.
+// isChargeWithoutPlan reports whether the request corrects the usage, and says nothing about the key's plan.
+func (req *Request) isChargeWithoutPlan() bool {
+	isMeteredTake := req.Locks || req.Tier.Unlimited
+	return req.Op == OpCharge && !isMeteredTake && req.NamedPlan == "" && req.Tier.Plan == ""
+}
+
+// inheritPlan keeps the stored plan, last.Plan, in t if the request has no plan, and runs under a per-key override, uses no
+// tokens, or is a charge. IsCurrent says that last belongs to the current period.
 func (t *PeriodTier) inheritPlan(last *PeriodTier, req *Request, isCurrent, denied bool) {
 	usedNothing := denied || req.Cost == 0
 	switch {
@@ -220,7 +226,7 @@ func (t *PeriodTier) inheritPlan(last *PeriodTier, req *Request, isCurrent, deni
 		if isCurrent {
 			t.Plan = last.Plan
 		}
-	case last.Plan != "" && usedNothing: // a caller that forgets to name the plan must not remove it from reports
+	case last.Plan != "" && (usedNothing || isCurrent && req.isChargeWithoutPlan()): // a caller that forgets to name the plan must not remove it from reports
 		t.Plan, t.Quota = last.Plan, last.Quota
 	}
 }
