@@ -97,6 +97,9 @@ func (l Limit) Share(n int) Limit { return Limit(algo.Limit(l).Share(n)) }
 // Plus returns the quota with this number of additional tokens in each period. Other limits are returned unchanged.
 func (l Limit) Plus(tokens int64) Limit { return Limit(algo.Limit(l).Plus(tokens)) }
 
+// Closed returns a quota with the same periods and no tokens. It is for deciding without a bucket: a store cannot save it.
+func (l Limit) Closed() Limit { return Limit(algo.Limit(l).Closed()) }
+
 // Period returns the start and the end of the quota's period that contains t.
 func (l Limit) Period(t time.Time) (begin, end time.Time) { return algo.Limit(l).Period(t) }
 

@@ -131,8 +131,10 @@ func applyOwnRule(set *limits.Set, t *bucket.Take) bool {
 		chosen, choice = r.Choose(t.Plan, int(t.AnchorDay))
 		r = &chosen
 	}
+	// An idle bucket still follows the periods and the keep_usage of a quota of 0.
+	followsQuota := r.Limit.Burst() == 0 && r.Limit.IsQuota() && t.Op() == bucket.OpPeek && !t.Asks()
 	switch {
-	case r.Limit.Burst() == 0 || r.Version < t.Version:
+	case (r.Limit.Burst() == 0 && !followsQuota) || r.Version < t.Version:
 		// The take keeps the sender's limit.
 	case r.Unlimited && couldBeDeniedBy(r, t):
 		// This node's rule makes the key unlimited, and has a quota only to count usage. Applying it could deny the

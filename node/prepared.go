@@ -64,6 +64,7 @@ func (l *preparedLimits) prepare(set *limits.Set, name string, counts *checkCoun
 	}
 	if p.ruleOf != nil {
 		p.base = p.ruleOf("").Limit
+		p.hasHiddenRule = p.hasHiddenRule && !p.base.IsQuota() // a quota of 0 counts charges under its own terms
 	}
 	p.baseTraits = traitsOf(p.base)
 	l.anyColocated = l.anyColocated || p.colocateWith != ""

@@ -105,7 +105,8 @@ func billingConflict(billed *Terms, next *Entry) *BilledUsageError {
 	}
 	if next.isRemoval() {
 		return &BilledUsageError{Limit: next.Limit, Field: "name",
-			Problem: "without the limit, no report would show it: expected the limit to stay, with its quota and keep_usage"}
+			Problem: "without the limit, no report would show it: expected the limit to stay, with its period and keep_usage. " +
+				"A quota of 0 denies its checks meanwhile"}
 	}
 	problemOf := map[string]string{
 		"quota":         "quota: another kind or period would erase it: expected the period of " + billed.Quota + ", or a new limit with another name",

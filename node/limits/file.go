@@ -227,6 +227,7 @@ func (p *parser) overrideTerms(n *yaml.Node, f fields, path string, parent *Entr
 			return e, false
 		}
 		ok = p.terms(n, f, path, &a, &e)
+		e.blockIfClosed()
 	}
 	if ok && p.extras(f, path, &a, &e, parent) {
 		p.verify(n, f, path, &e, parent)

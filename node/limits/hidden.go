@@ -12,8 +12,13 @@ import (
 // parameters for a kind of limit from a later release, and skip it.
 
 // Hidden returns the rule that a limit had before an edit blocked it or made it unlimited, or nil if there is none.
-// Charges, refunds and releases use it to reach the buckets from that time.
+// Charges, refunds and releases use it to reach the buckets from that time. For a quota of 0, it is that quota with one token.
 func (s *Set) Hidden(name string) *Rule {
+	if r := s.Resolve(name, ""); r != nil && isClosed(r.Limit) {
+		withBuckets := *r
+		withBuckets.Limit = storable(r.Limit)
+		return &withBuckets
+	}
 	e := s.hiddenEntry(name)
 	if e == nil {
 		return nil

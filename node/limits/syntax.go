@@ -319,15 +319,13 @@ func parseQuota(s, timezone string) (count int64, p bucket.Period, text string, 
 	switch {
 	case err != nil:
 		return 0, p, "", fmt.Errorf("%s is not a quota: %w", quote(s), err)
-	case r.count == 0:
-		return 0, p, "", fmt.Errorf("%s allows nothing: expected at least 1, or a burst of 0 to deny everything", quote(s))
 	case r.followsCalendar():
 		p, err = bucket.Calendar(r.name, timezone)
 	default:
 		p, err = bucket.Every(r.length)
 	}
 	if err == nil {
-		_, err = bucket.NewQuota(r.count, p)
+		_, err = newQuota(r.count, p)
 	}
 	text = r.name
 	if text == "" {

@@ -18,7 +18,7 @@ package protocol
 // from any release.
 const (
 	Min = v3
-	Max = v7
+	Max = v8
 )
 
 const (
@@ -27,6 +27,7 @@ const (
 	v5 = 5 // release v0.3.0
 	v6 = 6 // release v0.4.0
 	v7 = 7 // releases v0.5.0 and v0.6.0
+	v8 = 8
 )
 
 // Version 3.
@@ -100,4 +101,10 @@ const (
 	Cancellations = v7
 	// LimitsFiles lets a starting node request the limits file of a member.
 	LimitsFiles = v7
+)
+
+// Version 8.
+const (
+	// ProductChanges adds quotas of 0, the erasure of discarded usage, and the mark of plans that a limits file has assigned.
+	ProductChanges = v8
 )

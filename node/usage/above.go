@@ -64,7 +64,7 @@ func applyPresentRule(set *limits.Set, name string, row *bucket.KeyUsage) {
 	var t bucket.Take
 	rule.Apply(&t, choice)
 	row.Plan, row.QuotaNow = choice.Plan, 0
-	if !rule.Unlimited && t.Limit.IsQuota() {
+	if !rule.Unlimited && t.Limit.IsQuota() && rule.Limit.Burst() > 0 {
 		row.QuotaNow = t.Limit.QuotaIn(row, t.Tier.Grant)
 	}
 }

@@ -36,6 +36,12 @@ func (l Limit) Plus(tokens int64) Limit {
 	return l
 }
 
+// Closed returns the quota without any tokens.
+func (l Limit) Closed() Limit {
+	l.burst = 0
+	return l
+}
+
 func (l Limit) period() calendar.Period { return l.params.Value().period }
 
 // Period returns the start and the end of the quota's period that contains t.
