@@ -40,6 +40,15 @@ func (b Billing) Keep() time.Duration { return b.Quota.Billing().Keep }
 // unit returns the length or the name of a quota's period, without its time zone.
 func (b Billing) unit() string { return strings.Fields(b.Quota.Kind())[1] }
 
+// outlastsPeriod reports whether a finished period is kept until the next one has ended. A longer keep_usage would keep no more.
+func (b Billing) outlastsPeriod() bool {
+	length := periodLength("1/" + b.unit())
+	if length >= 24*time.Hour {
+		length += time.Hour // daylight saving time can end in the period
+	}
+	return length > 0 && b.Keep() >= length
+}
+
 // Conflict returns the first field whose change from b to next may lose recorded usage, or "" if there is none. The
 // result is "quota" (for another kind of limit or period), "secret", "colocate_with", "keep_usage" or "timezone".
 func (b Billing) Conflict(next Billing) (field string) { return cmp.Or(b.conflicts(next)...) }
@@ -60,7 +69,7 @@ func (b Billing) conflicts(next Billing) (fields []string) {
 	add("quota", !samePeriod)
 	add("secret", b.Secret != next.Secret)
 	add("colocate_with", b.ColocateWith != next.ColocateWith)
-	add("keep_usage", b.Keep() > next.Keep())
+	add("keep_usage", b.Keep() > next.Keep() && !next.outlastsPeriod())
 	add("timezone", samePeriod && b.Quota.Kind() != next.Quota.Kind())
 	return fields
 }

@@ -302,6 +302,12 @@ func (s *Set) isRefused(id ID) bool {
 	return id.Key == "" && l != nil && l.refused != nil
 }
 
+// IsProtected reports whether the named limit has billed usage that RegistryConfig.ProtectUsage protects.
+func (s *Set) IsProtected(name string) bool {
+	_, isPinned := s.pins[name]
+	return isPinned
+}
+
 // Protect replaces the limit parameters in the request t with this set's, if they would erase protected billed usage
 // from the bucket. Such a request comes from a node with other limits, or was queued before this node knew of the usage.
 // Protect reports whether it has changed t.
@@ -309,7 +315,7 @@ func (s *Set) Protect(t *bucket.Take) bool {
 	if len(s.pins) == 0 {
 		return false
 	}
-	if _, isPinned := s.pins[t.Name]; !isPinned {
+	if !s.IsProtected(t.Name) {
 		return false
 	}
 	rule := s.Resolve(t.Name, "")

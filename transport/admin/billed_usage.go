@@ -147,6 +147,10 @@ func (h keyHandler) endResetGap(r *http.Request, total *resetTotals) {
 	if total.hasGap && total.Keys > 0 {
 		total.gapError = h.billing.RecordReset(r.PathValue("limit"), h.author(r))
 	}
+	limit := r.PathValue("limit")
+	if lossPolicyOf(r) == discardLoss && total.op == bucket.OpReset && h.billing != nil && h.billing.IsBilled(limit) {
+		total.Warnings = append(total.Warnings, "a reset erases only the current period: the report of the previous one lists a key until keep_usage has passed")
+	}
 	if total.gapError != nil {
 		total.Warnings = append(total.Warnings, "usage reports list this reset as a gap, but that is not saved yet, "+
 			"so a restart may hide it: "+total.gapError.Error())

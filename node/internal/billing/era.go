@@ -149,7 +149,7 @@ func (h *History) protected(now int64) (oldest *era) {
 		}
 	}
 	for _, e := range h.Eras {
-		if isCandidate(e) && oldest.billing.Conflict(e.billing) == "" { // prefer a compatible definition with a longer keep_usage
+		if isCandidate(e) && oldest.billing.Conflict(e.billing) == "" && e.billing.Keep() > oldest.billing.Keep() { // prefer a compatible definition with a longer keep_usage
 			oldest = e
 		}
 	}

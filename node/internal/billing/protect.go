@@ -147,7 +147,7 @@ func (b *Book) unrecorded(again bool) (all []*watch) {
 		}
 		w.wasLookedUp = true
 		e := h.protected(now)
-		isRecorded := e != nil && e.billing == w.billing
+		isRecorded := e != nil && e.billing.Keep() >= w.billing.Keep() && conflictOf(e.billing, w.billing) == noConflict
 		// Without --protect-usage, the definition may be a mistake that no bucket has adopted yet, so do not record it as used.
 		isTrusted := b.hooks.Protect || !h.isShared()
 		if !isRecorded && isTrusted {

@@ -275,15 +275,15 @@ func (f *limitsReader) awaitDiscard(result error) {
 	}
 }
 
-// isObstacleEdited reports whether the limit that blocked the last reload has changed, so that the same file may be
-// accepted now.
-func (f *limitsReader) isObstacleEdited() bool {
+// isObstacleGone reports whether the limit that blocked the last reload has changed or has no billed usage left, so that the
+// same file may be accepted now.
+func (f *limitsReader) isObstacleGone() bool {
 	was := f.obstacle.Load()
 	if was == nil {
 		return false
 	}
 	is := f.current().Find(was.ID)
-	return is == nil || is.Terms != was.Terms
+	return is == nil || is.Terms != was.Terms || !f.current().IsProtected(was.Limit)
 }
 
 // newReloads registers the metric that counts changes of the limits file.
@@ -307,7 +307,7 @@ func (f *limitsReader) watch(known [sha256.Size]byte) *watcher {
 	}
 	w := &watcher{paths: []string{f.path}, sum: known, onError: f.refuse, onChange: func(data [][]byte) { f.reload(data[0]) }}
 	w.onLook = func() {
-		if f.isObstacleEdited() {
+		if f.isObstacleGone() {
 			w.Reload()
 		}
 	}
