@@ -26,6 +26,7 @@ func (s *Store) takeAdvisory(t *Take) (o Outcome) {
 	cell := sh.entries[i].Clone()
 	now := s.now()
 	now.Clock = s.clock.Stopped()
+	s.eraseBefore(&cell, t.Limit, t.Version, now)
 	dryRun := Take{ // leaves out Cost, Charge and Lease, so that it can only be a peek
 		Limit: t.Limit, Version: t.Version, Since: t.Since, Own: t.Own, Replace: t.Replace, Planned: t.Planned,
 		AnchorDay: t.AnchorDay, Tier: t.Tier, DryCost: t.DryCost, MaxWait: t.MaxWait,

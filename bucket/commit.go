@@ -37,9 +37,10 @@ func (s *shard) applyRequest(i int, t *Take, start time.Duration, now calendar.M
 	}
 	b := &s.entries[i]
 	before := b.footprint()
+	erased := s.account.store.eraseBefore(&b.Cell, t.Limit, t.Version, now)
 	r, c := b.Apply(req, now)
 	swapped := t.Swap != nil && t.Swap.Period == PeriodID(r.Period) && b.SwapNotice(r.End, t.Swap.From, t.Swap.To, now)
-	if swapped {
+	if swapped || erased {
 		c.Scope = algo.AllChanged
 	}
 	o.set(t, &r, b.Rule.Value().Tiers)

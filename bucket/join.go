@@ -28,12 +28,14 @@ func (s *Store) Join(partition int, states []State) (inexact int) {
 		}
 		other := algo.NewCell(unique.Make(st.rule()), "")
 		other.Import(st.cell(), now)
-		if other.Full(now) && !other.Needed(now) {
+		isEmpty := other.Full(now) && !other.Needed(now)
+		if isEmpty || s.isErased(func() string { return st.Key }, &other) {
 			continue
 		}
 		s.update(sh, &st, func(b *entry, now calendar.Moment) algo.Change {
 			rule := b.Rule
-			b.PreferBilled(&other, func(version *algo.Cell) algo.Limit { return s.limitInForce(st.Key, version) }, now)
+			s.eraseEither(&b.Cell, &other, now)
+			b.PreferBilled(&other, func(version *algo.Cell) algo.Limit { return algo.Limit(s.nextTake(st.Key, version).Limit) }, now)
 			c, exact := b.Join(other, now)
 			if b.Rule != rule {
 				c.Scope = algo.AllChanged
@@ -47,14 +49,14 @@ func (s *Store) Join(partition int, states []State) (inexact int) {
 	return inexact
 }
 
-// limitInForce returns the limit that a version of a bucket would get with its next check: see FollowEdits.
-func (s *Store) limitInForce(key string, b *algo.Cell) algo.Limit {
+// nextTake returns a peek with the limit that a version of a bucket would get with its next check: see FollowEdits.
+func (s *Store) nextTake(key string, b *algo.Cell) Take {
 	r := b.Rule.Value()
 	t := Take{Name: r.Name, Key: key, Limit: Limit(r.Limit), Version: r.Version}
 	if current := cmp.Or(s.parent, s).currentLimit.Load(); current != nil {
 		(*current)(&t)
 	}
-	return algo.Limit(t.Limit)
+	return t
 }
 
 // update calls f to change the bucket with the name and key of st. If there is none, it first inserts a full one.

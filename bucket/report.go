@@ -62,7 +62,7 @@ func (s *Store) Usage(partition int, q UsageQuery, into []KeyUsage) ([]KeyUsage,
 	var t Take // declared outside the loop, since it escapes to the heap
 	for i := range sh.entries {
 		b := &sh.entries[i]
-		if b.Rule.Value().Name != q.Name {
+		if b.Rule.Value().Name != q.Name || s.isErased(b.key, &b.Cell) {
 			continue
 		}
 		if q.Only != KeysWithUsage {

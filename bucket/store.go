@@ -52,6 +52,7 @@ type Store struct {
 	strays       *strayLimiter
 	currentLimit atomic.Pointer[func(*Take)]            // looks up the current limit of a key: see FollowEdits
 	isAtRisk     atomic.Pointer[func(name string) bool] // reports whether an edited limit would lose billed usage: see SpareUsage
+	findErasure  atomic.Pointer[func(string, Limit) (int64, bool)]
 	divider      atomic.Pointer[Divider]
 
 	elastic     bool

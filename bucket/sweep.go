@@ -47,6 +47,12 @@ func (s *Store) sweepShard(partition int) int {
 	// Iterate backwards: a removal moves the last bucket, which was already visited, into the gap.
 	for i := len(sh.entries) - 1; i >= 0; i-- {
 		b := &sh.entries[i]
+		if s.isErased(b.key, &b.Cell) {
+			sh.drop(i, now.Mono)
+			s.keys.Add(-1)
+			dropped++
+			continue
+		}
 		if current != nil {
 			sh.followEdit(i, *current, &unbilled, now)
 		}

@@ -73,11 +73,19 @@ func (s *Store) keys(ctx context.Context, q bucket.UsageQuery, cursor string, mo
 	return rows, next, err
 }
 
+// DeleteQuota deletes all buckets of the named quota.
+func (s *Store) DeleteQuota(ctx context.Context, name string) (err error) {
+	for cursor, more := "", true; more && err == nil; more = cursor != "" {
+		_, cursor, err = s.list(ctx, bucket.UsageQuery{Name: name}, cursor, scanCount, selection{kind: "quota"})
+	}
+	return err
+}
+
 // A selection says which buckets a listing has.
 type selection struct {
 	kind   string   // the kind of limit, as it appears in Redis keys: see keyOf
 	fields []string // the hash fields whose values are passed to row
-	// row returns the row of a bucket without its key. Used is 0 if the listing leaves it out.
+	// row returns the row of a bucket without its key. Used is 0 if the listing leaves it out. If row is nil, the buckets are deleted.
 	row func(key string, values []any, now time.Time) bucket.KeyUsage
 }
 
@@ -233,11 +241,16 @@ func (p *page) read(ctx context.Context, a address, c *conn, keys []string) (row
 	var hashes []*redis.SliceCmd
 	for _, key := range keys {
 		if name, ok := strings.CutPrefix(key, p.prefix); ok && !p.seen[xxhash.Sum64String(name)] && p.layout.owns(a, key) {
+			if p.row == nil {
+				pipe.Del(ctx, key)
+				continue
+			}
 			names, hashes = append(names, name), append(hashes, pipe.HMGet(ctx, key, p.fields...))
 		}
 	}
 	if len(names) == 0 {
-		return nil, nil
+		_, err = pipe.Exec(ctx)
+		return nil, err
 	}
 	clock := p.shared.clock(ctx, pipe)
 	_, _ = pipe.Exec(ctx) // each reply has its own error

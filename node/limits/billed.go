@@ -3,6 +3,7 @@ package limits
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -86,9 +87,10 @@ type BilledUsageError struct {
 	// Field is the setting whose change would lose the usage (see [Billing.Conflict]), or "name" if the limit would be deleted.
 	Field string
 	// Problem says what the change would do, and what is expected instead.
-	Problem string
-	inFile  bool
-	others  []*BilledUsageError // further refusals of the same command or file; --discard-usage would discard their usage too
+	Problem      string
+	inFile       bool
+	keepsCurrent bool                // only keep_usage changes, so --discard-usage erases nothing
+	others       []*BilledUsageError // further refusals of the same command or file; --discard-usage would discard their usage too
 }
 
 func (e *BilledUsageError) Error() string {
@@ -102,6 +104,9 @@ func (e *BilledUsageError) Error() string {
 	var text strings.Builder
 	for _, each := range append([]*BilledUsageError{e}, e.others...) {
 		fmt.Fprintf(&text, "limit %q has billed usage: %s. ", each.Limit, each.Problem)
+	}
+	if !slices.ContainsFunc(append([]*BilledUsageError{e}, e.others...), func(each *BilledUsageError) bool { return !each.keepsCurrent }) {
+		return text.String() + "The current period would keep its usage. To give up the previous one, export it with tokenring usage, and " + way
 	}
 	return text.String() + "To give that usage up, export both periods with tokenring usage, and " + way
 }
@@ -128,5 +133,6 @@ func billingConflict(billed *Terms, next *Entry) *BilledUsageError {
 	for _, field := range fields {
 		problems = append(problems, problemOf[field])
 	}
-	return &BilledUsageError{Limit: next.Limit, Field: fields[0], Problem: strings.Join(problems, "; ")}
+	return &BilledUsageError{Limit: next.Limit, Field: fields[0], Problem: strings.Join(problems, "; "),
+		keepsCurrent: slices.Equal(fields, []string{"keep_usage"})}
 }

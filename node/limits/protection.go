@@ -2,10 +2,12 @@ package limits
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/tokenring/tokenring/bucket"
+	"github.com/tokenring/tokenring/node/protocol"
 )
 
 // This file protects billed usage (what keys have used of a quota with keep_usage) from edits (invariant I18), in two steps:
@@ -123,6 +125,53 @@ func (r *Registry) protectedTerms(name string) (all []Terms) {
 		}
 	}
 	return all
+}
+
+// A usageEraser is a BilledUsage that also erases what it discards.
+type usageEraser interface {
+	// PrepareEdit returns a step that must precede an edit, or nil. erases says that the step erases usage.
+	PrepareEdit(next *Entry, discards bool) (step func() error, erases bool)
+}
+
+// eraseUsage erases the usage that the edits discard. The caller holds the lock, which is released while other nodes or Redis are called.
+func (r *Registry) eraseUsage(edits []Entry) error {
+	eraser, ok := r.config.Usage.(usageEraser)
+	if !ok {
+		return nil
+	}
+	var steps []func() error
+	for _, e := range withoutOverrides(edits) {
+		step, erases := eraser.PrepareEdit(&e, r.usage.onDiscard != nil)
+		if erases {
+			if err := r.checkErasable(e.Limit); err != nil {
+				return err
+			}
+		}
+		if step != nil {
+			steps = append(steps, step)
+		}
+	}
+	if steps == nil {
+		return nil
+	}
+	r.mu.Unlock()
+	defer r.mu.Lock()
+	for _, step := range steps {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *Registry) checkErasable(name string) error {
+	if r.Isolated() {
+		return fmt.Errorf("the usage of limit %q cannot be erased, since this node has not reached its cluster: use another node", name)
+	}
+	if older := r.config.Older(protocol.ProductChanges); len(older) > 0 && !r.config.InRedis {
+		return fmt.Errorf("older nodes would bill the discarded usage again: %w", &OlderNodesError{name, older})
+	}
+	return nil
 }
 
 // discardUsage stops protecting the billed usage that the edits would lose. It does nothing unless r comes from

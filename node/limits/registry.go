@@ -160,15 +160,18 @@ func (r *Registry) edit(origin, by string, entries func(current *Set) ([]Entry, 
 func (r *Registry) record(origin, by string, entries func(current *Set) ([]Entry, error)) (proposed []Entry, before, after *Set, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	before = r.set
 	isolated := r.Isolated()
 	proposed, err = entries(r.set)
 	if err == nil {
 		proposed, err = r.prepare(origin, by, proposed)
 	}
+	if err == nil {
+		err = r.eraseUsage(proposed)
+	}
 	if len(proposed) == 0 || err != nil {
 		return nil, nil, nil, err
 	}
+	before = r.set
 	if isolated {
 		r.recordUndo(proposed)
 	}

@@ -41,8 +41,9 @@ type persister struct {
 	older      *olderNodes
 
 	// Guarded by keeperLock.
-	hasRestored     bool         // at least one partition was read from disk
-	snapshotVersion gaps.Version // version of the register of gaps in usage reports that the last snapshot has
+	hasRestored     bool          // at least one partition was read from disk
+	postponed       []savedBucket // see joinSaved
+	snapshotVersion gaps.Version  // version of the register of gaps in usage reports that the last snapshot has
 
 	// logLock is a mutex that is held during a write to the log and during the final snapshot: a send locks it, and a
 	// receive unlocks it. It guards the fields below.
@@ -70,10 +71,26 @@ func (p *persister) restorePartition(saved *datadir.Partition) {
 	mayHaveDuplicates := mayRepeatBuckets(saved)
 	labelUnknownWriters(saved, p.buckets.Clock())
 	if saved.Changes || mayHaveDuplicates {
-		p.buckets.Join(saved.Number, saved.Buckets)
+		p.joinSaved(saved.Number, saved.Buckets)
 	} else {
 		p.buckets.Install(saved.Number, saved.Buckets)
 	}
+}
+
+// joinSaved merges saved buckets. It postpones those whose edit may have discarded usage, since restoreHead brings that record.
+func (p *persister) joinSaved(partition int, states []bucket.State) {
+	for i := range states {
+		if p.buckets.SpansEdit(partition, &states[i]) {
+			p.postponed = append(p.postponed, savedBucket{partition, states[i]})
+		} else {
+			p.buckets.Join(partition, states[i:i+1])
+		}
+	}
+}
+
+type savedBucket struct {
+	partition int
+	state     bucket.State
 }
 
 // restoreOwnership gives the state machine the epoch and the version of a saved partition. Those from the log count
@@ -99,6 +116,10 @@ func (p *persister) restoreHead(h datadir.Head) {
 	p.buckets.Clock().Heard(h.Latest)
 	p.machine.Await(h.Members[min(1, len(h.Members)):]) // the first member is this node, perhaps under a former id
 	p.accountant.register.Restore(gaps.Disk{Notes: h.Notes, Damaged: h.Damaged, Outdated: h.Outdated})
+	for _, b := range p.postponed {
+		p.buckets.Join(b.partition, []bucket.State{b.state})
+	}
+	p.postponed = nil
 	if p.hasRestored && len(h.Notes) == 0 { // the buckets were saved by a release that did not record gaps in usage reports
 		p.accountant.register.Inherit()
 	}

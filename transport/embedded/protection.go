@@ -17,14 +17,18 @@ const billingTimeout = 2 * time.Second
 
 // connectBilling sets the callbacks through which the backend's record of billed quotas reaches the other parts of the node.
 func (n *Node) connectBilling() {
-	n.backend.Billing().Connect(replication.BillingHooks{
+	hooks := replication.BillingHooks{
 		Protect:  n.config.ProtectUsage,
 		OnBilled: n.limits.FollowUsage,
 		Publish:  n.backend.PublishGaps,
 		Await:    func(ctx context.Context) { n.backend.Gaps(ctx, usage.Scope{Await: true}) },
 		Alone:    n.members.Alone,
 		HasUsage: n.usage.HasUsage,
-	})
+	}
+	if _, inRedis := n.backend.(*redisBackend); inRedis {
+		hooks.Delete = func(name string) error { return n.redis.DeleteQuota(context.Background(), name) } // each page has a timeout
+	}
+	n.backend.Billing().Connect(hooks)
 }
 
 // restore loads the data directory, if there is one. The limits come last, since Config.ProtectUsage refuses a limits file

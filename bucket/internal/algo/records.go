@@ -70,3 +70,16 @@ func (b *Cell) Writers() int {
 	shares, _, _ := b.ledgerHead()
 	return int(shares)
 }
+
+// IdleSince reports whether a quota is known to have counted nothing from the Unix time t on, in either of its periods.
+func (b *Cell) IdleSince(t int64) bool {
+	var current ledger.Ledger
+	if b.hasLedger() {
+		current, _ = b.ext.ledger.Decode() // cannot fail: setLedger has encoded it
+	}
+	_, text, _ := decodePeriod(b.history())
+	previous, _ := text.Decode()
+	last := max(b.written(), current.Latest())
+	isDated := last != 0 || b.Deficit() <= 0
+	return isDated && max(last, previous.Latest()) < t
+}

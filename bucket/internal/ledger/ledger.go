@@ -294,5 +294,13 @@ func (g *Ledger) LastWrite(w Writer) int64 {
 	return 0
 }
 
+// Latest returns the time of the last write of any writer, or 0.
+func (g *Ledger) Latest() (t int64) {
+	for i := range g.shares {
+		t = max(t, g.shares[i].last)
+	}
+	return t
+}
+
 // SetLastWrite sets the time of a writer's last write, and adds its usage counter if that is missing.
 func (g *Ledger) SetLastWrite(w Writer, t int64) { g.shareOf(w).last = t }

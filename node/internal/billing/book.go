@@ -9,7 +9,7 @@
 //     --protect-usage refuses them.
 //   - An era that conflicts with the terms in force has damaged their usage. That gap stays. An edit that is undone
 //     before any check has no era, and so leaves none.
-//   - Accepting an era's gap ends its protection. --discard-usage does the same.
+//   - Accepting an era's gap ends its protection. --discard-usage does the same, and erases the usage (erasure.go).
 //
 // The book is a state-based CRDT. It travels and is saved with the register of gaps, so a node has it before it gets any
 // bucket, and Redis has it even if no node has a disk. It is not part of the limits, since their rollback is what it
@@ -37,6 +37,7 @@ type Book struct {
 
 	current    atomic.Pointer[inForce]
 	hasChanges atomic.Bool // whether the map changed has entries; readable without the lock
+	erased     sync.Map    // the names of the limits that have erasures, so that the buckets of others need no lock
 	// pins has the definitions that --protect-usage keeps in force, by limit. The map is replaced on each change.
 	// applied is the last such map that the registry of limits has acted on.
 	pins, applied atomic.Pointer[map[string]limits.Terms]

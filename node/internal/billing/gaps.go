@@ -45,6 +45,7 @@ func (b *Book) Gaps(name string) (all []usage.Interval) {
 			all = append(all, e.interval(name, v.from, v.to))
 		}
 	}
+	all = append(all, h.erasureGaps(w)...)
 	for _, r := range h.Resets {
 		accepted := usage.Acceptance{At: r.At, By: r.By, Reason: "a key was reset"}
 		all = append(all, usage.Interval{Reason: usage.NotKept, From: r.Period, To: r.At, Accepted: accepted})

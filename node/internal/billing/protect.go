@@ -19,6 +19,8 @@ type Hooks struct {
 	Await func(context.Context)
 	// Alone reports whether the node has reached none of the nodes that it should join. It is called while a check is decided.
 	Alone func() bool
+	// Delete deletes all buckets of a quota. It is nil if the store follows Erasure instead.
+	Delete func(name string) error
 	// HasUsage reports whether a report of a limit has any row.
 	HasUsage func(ctx context.Context, name string) bool
 }
@@ -211,7 +213,7 @@ func (b *Book) Discard(next *limits.Entry, by string) (found bool) {
 		// The exception is a definition that reports already list as a separate gap.
 		isPart := e.billing.Keep() > 0 || (e.billing.Quota.IsQuota() && !h.judge(e, w, now).hasDamaged)
 		if isPart && conflicts(e) {
-			b.accept(next.Limit, e, by, "--discard-usage", now)
+			b.accept(next.Limit, e, by, discardFlag, now)
 		}
 	}
 	return true

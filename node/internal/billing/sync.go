@@ -118,7 +118,7 @@ func (b *Book) Export(includes func(name string) bool) Histories {
 		if !b.exports(name) || (includes != nil && !includes(name)) {
 			continue
 		}
-		copied := History{Resets: h.Resets, Created: h.Created}
+		copied := History{Resets: h.Resets, Created: h.Created, Erasures: h.Erasures}
 		for _, e := range h.Eras {
 			copied.Eras = append(copied.Eras, new(*e))
 		}
@@ -153,6 +153,9 @@ func (b *Book) Merge(all Histories) {
 			if !isUnknown {
 				b.add(name, &e, now)
 			}
+		}
+		for kind, x := range h.Erasures {
+			b.addErasure(name, kind, x)
 		}
 		for _, r := range h.Resets {
 			b.addReset(name, r)
