@@ -188,6 +188,9 @@ func (b *Book) record(w *watch, counted bool, now int64) {
 	isFirst := !w.wasChecked
 	w.wasChecked = true
 	b.add(w.name, e, now)
+	if w.billing.Keep() > 0 {
+		b.addSource(w.name, sourceOf(e))
+	}
 	// An isolated node cannot know which limits the cluster bills. So it saves the history of each, and can report these
 	// checks even after a restart.
 	if b.isAlone {

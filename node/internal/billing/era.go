@@ -15,6 +15,8 @@ type History struct {
 	Resets []reset `json:"resets,omitempty"` // sorted by period
 	// Created is when the limit became a quota. Eras may not show that, if it is unused or only an older release has checked it.
 	Created int64 `json:"created,omitempty"`
+	// Sources has an era for each value of identify under which the limit has billed. Their Terms have only that field.
+	Sources []*era `json:"sources,omitempty"`
 	// Erasures has the usage that --discard-usage has erased, by the periods of its quota (bucket.Limit.Kind). The map is replaced on each change.
 	Erasures map[string]erasure `json:"erasures,omitempty"`
 }

@@ -137,6 +137,9 @@ func (b *Book) recordErasure(name, by string, lost []string, next string, starts
 	now, h := b.follow(), b.history(name)
 	for _, kind := range lost {
 		b.addErasure(name, kind, erasure{At: max(now, h.Erasures[kind].At+1), By: by})
+		for _, e := range h.Sources {
+			b.addSource(name, e.accepted(by, discardFlag, now))
+		}
 	}
 	if x := h.Erasures[next]; h.isRetired(next) {
 		x.Resumed = x.At

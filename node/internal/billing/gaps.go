@@ -45,6 +45,9 @@ func (b *Book) Gaps(name string) (all []usage.Interval) {
 			all = append(all, e.interval(name, v.from, v.to))
 		}
 	}
+	for _, e := range h.otherSources(w, now) {
+		all = append(all, sourceGap(e, w, now).Interval)
+	}
 	all = append(all, h.erasureGaps(w)...)
 	for _, r := range h.Resets {
 		accepted := usage.Acceptance{At: r.At, By: r.By, Reason: "a key was reset"}
@@ -80,6 +83,11 @@ func (b *Book) AtRisk() (all []usage.OpenGap) {
 		for _, e := range h.Eras {
 			if v := h.judge(e, w, now); v.risk != noConflict {
 				all = append(all, h.explain(e, w, v.risk, now))
+			}
+		}
+		for _, e := range h.otherSources(w, now) {
+			if !e.isCovered() {
+				all = append(all, sourceGap(e, w, now))
 			}
 		}
 	}
@@ -133,8 +141,15 @@ func (b *Book) Accept(id, by, reason string) (usage.Interval, bool) {
 	for name, h := range b.histories {
 		for _, e := range h.Eras {
 			if e.billing != b.watchOf(name).billing && e.id(name) == id {
-				b.accept(name, e, by, reason, now)
+				b.add(name, e.accepted(by, reason, now), now)
 				return e.interval(name, 0, min(e.Last, now)), true
+			}
+		}
+		w := b.watchOf(name)
+		for _, e := range h.otherSources(w, now) {
+			if sourceGap(e, w, now).ID == id {
+				b.addSource(name, e.accepted(by, reason, now))
+				return sourceGap(e, w, now).Interval, true
 			}
 		}
 	}
@@ -151,13 +166,12 @@ func (e *era) isCovered() bool {
 	return e.Last <= e.Accepted.Covers && e.Adopted <= e.Accepted.Covers-acceptSlack
 }
 
-func (b *Book) accept(name string, e *era, by, reason string, now int64) {
-	if e.isCovered() {
-		return
+// accepted returns a copy of the era that an operator's acceptance covers.
+func (e era) accepted(by, reason string, now int64) *era {
+	if !e.isCovered() {
+		e.Accepted = acceptance{At: now, Covers: max(e.Last, now) + acceptSlack, By: by, Reason: reason}
 	}
-	accepted := *e
-	accepted.Accepted = acceptance{At: now, Covers: max(e.Last, now) + acceptSlack, By: by, Reason: reason}
-	b.add(name, &accepted, now)
+	return &e
 }
 
 // FoundStrays records that a report has found buckets left behind by an edit of secret or colocate_with, which an older

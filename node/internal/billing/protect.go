@@ -213,7 +213,7 @@ func (b *Book) Discard(next *limits.Entry, by string) (found bool) {
 		// The exception is a definition that reports already list as a separate gap.
 		isPart := e.billing.Keep() > 0 || (e.billing.Quota.IsQuota() && !h.judge(e, w, now).hasDamaged)
 		if isPart && conflicts(e) {
-			b.accept(next.Limit, e, by, discardFlag, now)
+			b.add(next.Limit, e.accepted(by, discardFlag, now), now)
 		}
 	}
 	return true

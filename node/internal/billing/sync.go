@@ -14,6 +14,9 @@ const maxResets = 5
 // add merges an era into the history of a limit. The caller holds the lock.
 func (b *Book) add(name string, in *era, now int64) {
 	h := b.history(name)
+	if h.Sources == nil && in.isBilled(now) { // an older release records no sources
+		b.addSource(name, sourceOf(in))
+	}
 	e := h.find(in.billing)
 	if e == nil {
 		h.Eras = append(h.Eras, in)
@@ -122,6 +125,9 @@ func (b *Book) Export(includes func(name string) bool) Histories {
 		for _, e := range h.Eras {
 			copied.Eras = append(copied.Eras, new(*e))
 		}
+		for _, e := range h.Sources {
+			copied.Sources = append(copied.Sources, new(*e))
+		}
 		all[name] = copied
 	}
 	return all
@@ -145,6 +151,11 @@ func (b *Book) Merge(all Histories) {
 		}
 		b.mayBeBilled[name] = true
 		b.create(name, h.Created)
+		for _, in := range h.Sources {
+			if in != nil {
+				b.addSource(name, new(*in))
+			}
+		}
 		for _, in := range h.Eras {
 			e := *in
 			e.billing = e.Terms.Billing()
