@@ -8,6 +8,7 @@ import (
 
 	"github.com/tokenring/tokenring/node/report"
 	"github.com/tokenring/tokenring/test/support/golden"
+	"github.com/tokenring/tokenring/transport/internal/checkup"
 )
 
 // adviceFor advises on nodes that are written as ID:ZONE or ID:ZONE:STATE. Those that are not dead or suspect send a
@@ -21,7 +22,7 @@ func adviceFor(cluster string, redis bool, change func(id string, r *report.Repo
 		nodes = append(nodes, NodeFigures{Member: Member{ID: id, Zone: parts[1], State: state}})
 		switch r := (report.Report{Up: 3600, Partitions: 10, Copied: 10}); state {
 		case "dead":
-		case stateSuspect:
+		case checkup.Suspect:
 			all = append(all, nodeReport{id, report.Report{}, errors.New("no answer")})
 		default:
 			if change != nil {
@@ -116,4 +117,8 @@ func TestAdviceOnTheMinimum(t *testing.T) {
 			r.Copied = 0
 		}
 	}), "error min-nodes 2: 3.", "ok replication 50%")
+}
+
+func advise(all []nodeReport, nodes []NodeFigures, redis bool) []Advice {
+	return adviceOf(checkup.OfCluster(reportsOf(all), membersOf(nodes), redis))
 }

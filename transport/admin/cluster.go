@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"fmt"
 	"net/http"
 	"slices"
@@ -10,6 +9,7 @@ import (
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/node/replication"
 	"github.com/tokenring/tokenring/node/report"
+	"github.com/tokenring/tokenring/transport/internal/checkup"
 	"github.com/tokenring/tokenring/transport/internal/optional"
 )
 
@@ -39,9 +39,6 @@ type Member struct {
 	Version string `json:"version,omitempty"`
 }
 
-// stateSuspect is the state shown for a member that gossip lists as active, but to which this node has no connection.
-const stateSuspect = "suspect"
-
 // firstRelease is the only release that cannot report its version.
 const firstRelease = "v0.1.0"
 
@@ -56,7 +53,7 @@ func (o *reportCollector) members(w http.ResponseWriter, r *http.Request) {
 	case "":
 		if node, ok := o.config.Reports.(optional.SlowReporter); ok {
 			own := nodeReport{node: o.config.Cluster.View().Self().ID, Report: report.Report{SlowMembers: node.SlowMembers()}}
-			list.SlowMembers = slowMembers([]nodeReport{own})
+			list.SlowMembers = checkup.SlowMembers(reportsOf([]nodeReport{own}))
 		}
 	case "all":
 		all := o.overview()
@@ -83,25 +80,6 @@ func (o *reportCollector) members(w http.ResponseWriter, r *http.Request) {
 	respond(w, http.StatusOK, list)
 }
 
-// slowMembers returns the members that at least one report names as slow. Those named by the most nodes come first,
-// since a node whose own network is slow blames all others.
-func slowMembers(all []nodeReport) (slow []report.SlowMember) {
-	namedBy := map[string][]string{}
-	for _, t := range all {
-		for _, id := range t.SlowMembers {
-			namedBy[id] = append(namedBy[id], t.node)
-		}
-	}
-	for id, nodes := range namedBy {
-		slices.Sort(nodes)
-		slow = append(slow, report.SlowMember{ID: id, SlowFor: nodes})
-	}
-	slices.SortFunc(slow, func(a, b report.SlowMember) int {
-		return cmp.Or(cmp.Compare(len(b.SlowFor), len(a.SlowFor)), cmp.Compare(a.ID, b.ID))
-	})
-	return slow
-}
-
 func listMembers(c Config) []Member {
 	partitions := c.Ring.Counts().Holders
 	list := []Member{}
@@ -111,7 +89,7 @@ func listMembers(c Config) []Member {
 			shown.Partitions = partitions[m.ID]
 		}
 		if m.State == members.Active && !m.Self && !c.Connections.Connected(m.Boot) {
-			shown.State = stateSuspect
+			shown.State = checkup.Suspect
 		}
 		list = append(list, shown)
 	}

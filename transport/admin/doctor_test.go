@@ -202,9 +202,9 @@ func TestDoctorNamesItsChecks(t *testing.T) {
 // Beside other nodes, none of the replicas of a new owner may be complete yet.
 func TestAdviceWithoutAnyReplica(t *testing.T) {
 	for noReplicas, want := range map[bool]int{false: 1, true: 0} {
-		r, a := healthyReport(), adviser{}
+		r := healthyReport()
 		r.Copied, r.NoReplicas = 0, noReplicas
-		if a.onReplication([]nodeReport{{"a", r, nil}, {"b", r, nil}}); len(a) != want {
+		if a := advise([]nodeReport{{"a", r, nil}, {"b", r, nil}}, nil, false); len(a) != want {
 			t.Errorf("with --replicas 0 %t: %+v", noReplicas, a)
 		}
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/node/report"
+	"github.com/tokenring/tokenring/transport/internal/checkup"
 	"github.com/tokenring/tokenring/transport/request"
 )
 
@@ -146,8 +147,8 @@ type reportCollector struct {
 // A timedOverview is a cached overview with the time at which it was collected.
 type timedOverview struct {
 	Overview
-	at          time.Time
-	doctorFacts doctorFacts // what the health checks of GET /v1/doctor need from the same status reports
+	at      time.Time
+	reports []nodeReport // for GET /v1/doctor
 }
 
 const overviewTTL = 2 * time.Second
@@ -171,7 +172,7 @@ func (o *reportCollector) refresh() *timedOverview {
 		// Do not use a request's context: other requests may be waiting for the same overview when that one is
 		// canceled.
 		all := o.fetchReports(context.Background(), "")
-		next := &timedOverview{o.collect(context.Background(), all), time.Now(), doctorFactsOf(all)}
+		next := &timedOverview{o.collect(context.Background(), all), time.Now(), all}
 		o.latest.Store(next)
 		return next, nil
 	})
@@ -247,13 +248,8 @@ func (o *reportCollector) collect(ctx context.Context, all []nodeReport) Overvie
 	v.Events = v.Events[:min(len(v.Events), maxShown)]
 	v.Limits, v.MoreLimits = o.limits(byLimit)
 	v.Nodes = o.nodes(all)
-	v.SlowMembers = slowMembers(all)
-	advice := slices.Concat(o.adviseOnDormant(), advise(all, v.Nodes, v.Redis), o.adviseOnGaps(ctx, false))
-	v.Advice = append([]Advice{}, advice...) // never null in JSON, since the admin page iterates over it
-	sortAdvice(v.Advice)
-	if len(v.ShadowDenied) > 0 || slices.ContainsFunc(v.Limits, func(l LimitFigures) bool { return l.Shadow }) {
-		(*adviser)(&v.Advice).onMissingShadowDenials(withoutShadow(all))
-	}
+	v.SlowMembers = checkup.SlowMembers(reportsOf(all))
+	v.Advice = adviceOf(o.findings(&v, all, o.openGaps(ctx, false)))
 	return v
 }
 

@@ -265,7 +265,7 @@ func TestAdvice(t *testing.T) {
 		{"degraded for a moment", []nodeReport{{"a", degraded(7, 3, 0), nil}}, []NodeFigures{a}, []string{"ok degraded 10"}},
 		{"degraded by two nodes", []nodeReport{{"a", degraded(1, 0, 1, 0, 1, 0), nil}, {"b", degraded(0, 1, 0, 1, 0, 0), nil}}, []NodeFigures{a, b},
 			[]string{"warning degraded 5"}},
-		{"degraded long ago", []nodeReport{{"a", degraded(append([]int{9}, make([]int, recentSteps)...)...), nil}}, []NodeFigures{a}, nil},
+		{"degraded long ago", []nodeReport{{"a", degraded(append([]int{9}, make([]int, time.Minute/report.Step)...)...), nil}}, []NodeFigures{a}, nil},
 
 		{"no room", []nodeReport{{"a", trouble(report.Dropped, 5), nil}, {"b", trouble(report.Dropped, 2), nil}}, []NodeFigures{a, b},
 			[]string{"warning capacity (7"}},

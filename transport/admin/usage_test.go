@@ -22,6 +22,7 @@ import (
 	"github.com/tokenring/tokenring/node/usage"
 	"github.com/tokenring/tokenring/test/support/golden"
 	"github.com/tokenring/tokenring/transport/identity"
+	"github.com/tokenring/tokenring/transport/internal/checkup"
 )
 
 type usagePages map[usage.Query]usage.Page
@@ -238,11 +239,11 @@ func TestAdviceOfGaps(t *testing.T) {
 	}
 	o := &reportCollector{config: p.config}
 	o.config.Ring = cluster{}
-	if advice := o.adviseOnGaps(t.Context(), false); len(advice) > 0 {
+	if advice := checkup.OfGaps(o.openGaps(t.Context(), false)); len(advice) > 0 {
 		t.Errorf("a node that is not ready advises %+v", advice)
 	}
 	o.config.Ring = readyCluster{}
-	advice := o.adviseOnGaps(t.Context(), false)
+	advice := checkup.OfGaps(o.openGaps(t.Context(), false))
 	const first, last = "Usage reports of api are incomplete from 2027-01-17T12:00:00Z (gap g1): node n:", "Usage reports have 2 more open gaps."
 	if len(advice) != 6 || !strings.HasPrefix(advice[0].Text, first) || advice[5].Text != last {
 		t.Errorf("the advice is %+v", advice)

@@ -115,3 +115,26 @@ func nameOf(c report.RefusedCaller) string {
 }
 
 func distinct(all []string) []string { return slices.Compact(slices.Sorted(slices.Values(all))) }
+
+func (found *Findings) onRefusedCallers(all []Report) {
+	byNode := map[string][]report.RefusedCaller{}
+	for _, t := range all {
+		byNode[t.Node] = t.RefusedCallers
+		if t.RefusedCallers == nil && t.Troubles[report.EnvoyCalls] > 0 { // an older release sends only a count, and no callers
+			byNode[t.Node] = []report.RefusedCaller{{
+				From: "one in the last five minutes, named in the log", API: "Envoy", Reason: UntrustedEnvoy, Checks: Repeats,
+			}}
+		}
+	}
+	found.addAll(OfRefused(byNode))
+}
+
+// onUnknownPlans warns of checks that name a plan (a named set of parameters, such as "pro") which their limit lacks.
+// Such checks succeed, so their callers would not notice.
+func (found *Findings) onUnknownPlans(all []Report) {
+	if checks := problemsByLimit(all, report.UnknownPlan); len(checks) > 0 {
+		found.add(Callers, Fault, "Add the plan with tokenring limits set NAME --plan PLAN, or correct its name in the caller or gateway.",
+			"Checks name an unknown plan, so they get the limit's own parameters (%d in the last five minutes; limits: %s).",
+			total(checks), listHighest(checks))
+	}
+}

@@ -52,3 +52,31 @@ func certificatesWith(byNode map[string][]report.Certificate, flag string, expir
 	}
 	return strings.Join(distinct(ids), ", "), slices.MinFunc(ends, time.Time.Compare).UTC().Format(time.RFC3339)
 }
+
+func (found *Findings) onCertificates(all []Report) {
+	byNode := map[string][]report.Certificate{}
+	for _, t := range all {
+		byNode[t.Node] = t.tls().Certificates
+	}
+	found.addAll(OfCertificates(byNode))
+}
+
+// tls returns the node's TLS state, which is empty if the node has reported none.
+func (t *Report) tls() report.TLS {
+	if t.TLS == nil {
+		return report.TLS{}
+	}
+	return *t.TLS
+}
+
+// FirstExpiry returns the earliest expiry of any certificate, or the zero time.
+func FirstExpiry(all []Report) (first time.Time) {
+	for _, t := range all {
+		for _, c := range t.tls().Certificates {
+			if first.IsZero() || c.Expires.Before(first) {
+				first = c.Expires
+			}
+		}
+	}
+	return first
+}

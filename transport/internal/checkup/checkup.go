@@ -43,6 +43,7 @@ const (
 	Default              // a default that is unfit for production: doctor fails, and the node logs at info level
 	Hint                 // advice: doctor prints a note, and the node logs at info level
 	Outage               // doctor fails, and the node logs an error
+	Halt                 // an Outage in which nodes have stopped deciding checks; the admin page shows it as an error
 )
 
 // A Finding is a problem with its remedy.
@@ -62,12 +63,14 @@ func (found *Findings) add(check string, level Level, do, format string, args ..
 	*found = append(*found, Finding{check, level, fmt.Sprintf(format, args...), do})
 }
 
+func (found *Findings) addAll(more Findings) { *found = append(*found, more...) }
+
 // Log writes a line for each finding.
 func (found Findings) Log(log *slog.Logger, attrs ...any) {
 	for _, f := range found {
 		level := slog.LevelInfo
 		switch f.Level {
-		case Outage:
+		case Outage, Halt:
 			level = slog.LevelError
 		case Fault, Doubt:
 			level = slog.LevelWarn

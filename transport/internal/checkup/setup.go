@@ -124,14 +124,13 @@ func (found *Findings) onCredentials(all Setups) {
 }
 
 func (found *Findings) onData(all Setups, redis bool) {
-	const do = "Start every node with --data on a persistent disk."
 	switch nodes := all.Where(func(s Setup) bool { return !s.Data }); {
 	case nodes == "":
 	case redis:
-		found.add(Data, Hint, "If you use them: "+do,
+		found.add(Data, Hint, "If you use them: "+addData,
 			"There is no --data on %s. Redis keeps the usage, but a full cluster restart erases bans, grants and limits that commands have set.", nodes)
 	default:
-		found.add(Data, Default, do,
+		found.add(Data, Default, addData,
 			"There is no --data on %s, so a full cluster restart can erase usage, bans, grants and limits that commands have set.", nodes)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tokenring/tokenring/input"
 	"github.com/tokenring/tokenring/node/report"
 )
 
@@ -54,16 +53,6 @@ func OfEvictingRedis(subject string) (found Findings) {
 	return found
 }
 
-// OfDrift describes a node whose limits file differs from that of others.
-func OfDrift(node string, others []string) (found Findings) {
-	if len(others) > 0 {
-		found.add(Files, Fault, "Give all nodes the same limits file, and look in their logs for one that was refused.",
-			"The limits file of %s has differed from that of %s for more than a minute, so the same check may get different limits on different nodes.",
-			node, input.Cut(strings.Join(others, ", "), 200))
-	}
-	return found
-}
-
 // OfHeadroom reports bucket stores that are nearly full, or would be after a failover. flag names the bound to raise.
 func OfHeadroom(nodes string, load, failoverLoad float64, flag string) (found Findings) {
 	switch raise := "Raise " + flag + " or add nodes."; {
@@ -83,4 +72,57 @@ func OfEvictedReplicas(nodes string, replicas int) (found Findings) {
 		found.add(Capacity, Fault, "Raise --max-memory, or add nodes.", "%d replicas on %s have lost buckets to eviction, so a failover would lose usage.", replicas, nodes)
 	}
 	return found
+}
+
+// onCapacity warns of nodes that are close to evicting buckets with usage, or that have already evicted buckets from
+// their replicas.
+func (found *Findings) onCapacity(all []Report) {
+	var full, evicting []string
+	load := 0.0
+	failoverLoad := 0.0
+	incomplete := 0
+	for _, t := range all {
+		if report.LacksHeadroom(t.Load, t.FailoverLoad) {
+			full = append(full, t.Node)
+			load = max(load, t.Load)
+			failoverLoad = max(failoverLoad, t.FailoverLoad)
+		}
+		if t.Incomplete > 0 {
+			evicting = append(evicting, t.Node)
+			incomplete += t.Incomplete
+		}
+	}
+	found.addAll(OfHeadroom(strings.Join(full, ", "), load, failoverLoad, "--max-keys or --max-memory, as the log suggests,"))
+	found.addAll(OfEvictedReplicas(strings.Join(evicting, ", "), incomplete))
+}
+
+// onReplication reports incomplete replication, and high replication lag.
+func (found *Findings) onReplication(all []Report) {
+	owned := 0
+	replicated := 0
+	lag := 0.0
+	replicating := 0        // nodes known to have replication on; older releases do not report if it is off
+	for _, t := range all { // replicas that have lost buckets to eviction count as complete here: onCapacity reports them
+		if t.BelowMinNodes {
+			// This node reaches too few members to decide checks. It reports its partitions as replicated but not as owned, which
+			// would skew the ratio.
+			continue
+		}
+		owned += t.Partitions
+		replicated += t.Copied + t.Incomplete
+		lag = max(lag, t.Lag)
+		// The TLS field is nil only in reports of older releases.
+		if t.TLS != nil && !t.NoReplicas {
+			replicating++
+		}
+	}
+	expectsReplicas := replicated > 0 || replicating > 1 // there are none with a single node, or with --replicas 0
+	if replicated < owned && expectsReplicas {
+		found.add(Replication, Hint, "Wait for it to finish before you stop another node.",
+			"Replication is %d%% complete. If a node failed now, buckets without a replica would lose their usage.", 100*replicated/owned)
+	}
+	if lag > maxLagSeconds {
+		found.add(Replication, Hint, "Do not stop a node until it recovers. If it persists, add nodes.",
+			"Replication lag is up to %.0f seconds. If a node failed now, the usage of that time would be lost.", lag)
+	}
 }

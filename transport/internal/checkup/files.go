@@ -1,0 +1,55 @@
+package checkup
+
+import (
+	"strings"
+
+	"github.com/tokenring/tokenring/input"
+	"github.com/tokenring/tokenring/node/report"
+)
+
+// onEnvoyRules warns of nodes that serve Envoy without any rule.
+func (found *Findings) onEnvoyRules(all []Report) {
+	nodes := map[report.RulesState][]string{}
+	for _, t := range all {
+		nodes[t.EnvoyRules] = append(nodes[t.EnvoyRules], t.Node)
+	}
+	if missing := nodes[report.RulesMissing]; missing != nil {
+		found.add(Files, Fault, "Check the log for the cause: a missing or invalid rules file, or an unreachable xDS server.",
+			"No valid Envoy rules are loaded on %s, so Envoy's calls fail. By default Envoy then fails open.", strings.Join(missing, ", "))
+	}
+	if empty := nodes[report.RulesEmpty]; empty != nil {
+		found.add(Files, Fault, "Add rules, or check that the node reads the right directory or xDS server. Its log names the source.",
+			"The Envoy configuration on %s has no rules, so it limits no request.", strings.Join(empty, ", "))
+	}
+}
+
+// onDifferingFiles warns if the limits files of the nodes differ. It names the node that disagrees with the most other
+// nodes, which is the likely outlier.
+func (found *Findings) onDifferingFiles(all []Report) {
+	var outlier Report
+	for _, t := range all {
+		if len(t.OtherFiles) > len(outlier.OtherFiles) {
+			outlier = t
+		}
+	}
+	found.addAll(OfDrift(outlier.Node, outlier.OtherFiles))
+}
+
+// OfDrift describes a node whose limits file differs from that of others.
+func OfDrift(node string, others []string) (found Findings) {
+	if len(others) > 0 {
+		found.add(Files, Fault, "Give all nodes the same limits file, and look in their logs for one that was refused.",
+			"The limits file of %s has differed from that of %s for more than a minute, so the same check may get different limits on different nodes.",
+			node, input.Cut(strings.Join(others, ", "), 200))
+	}
+	return found
+}
+
+// OfDormant describes the limits whose overrides no longer apply. A faulty limits file may be the cause.
+func OfDormant(names []string) (found Findings) {
+	if len(names) > 0 {
+		found.add(Files, Fault, "Restore the limits in the limits file, or delete their overrides with tokenring limits rm or limits apply --prune.",
+			"Overrides are dormant because their limit was deleted or changed its kind: %s.", input.Cut(strings.Join(names, ", "), 200))
+	}
+	return found
+}
