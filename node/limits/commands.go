@@ -159,7 +159,7 @@ func (r *Registry) Apply(by string, file []byte, prune bool) error {
 	if err != nil {
 		return err
 	}
-	err = r.command(by, ID{}, func(current *Set) ([]Entry, error) { return editsToApply(wanted, current, prune), nil })
+	err = r.command(by, ID{}, func(current *Set) ([]Entry, error) { return r.editsToApply(wanted, current, prune), nil })
 	if err == nil {
 		logWarnings(r.config.Logger, wanted.warnings)
 	}
@@ -320,7 +320,7 @@ func deletionsOfMissing(from iter.Seq[*Entry], to, current *Set) []Entry {
 
 // editsToApply returns the edits that make the set current contain the entries of the set wanted. With prune, they also
 // delete all other entries.
-func editsToApply(wanted, current *Set, prune bool) (entries []Entry) {
+func (r *Registry) editsToApply(wanted, current *Set, prune bool) (entries []Entry) {
 	for e := range wanted.allStored() {
 		old, is := current.Find(e.ID), e.unexpired(current.Now())
 		isWanted := e.Origin != FromNobody || prune // FromNobody marks the built-in default limit, which only prune restores
@@ -334,8 +334,9 @@ func editsToApply(wanted, current *Set, prune bool) (entries []Entry) {
 			entries = append(entries, *is)
 		}
 	}
+	r.markApplied(entries)
 	if prune {
-		entries = slices.Concat(entries, deletionsOfMissing(current.Entries(), wanted, current), unwantedDormant(current, wanted))
+		entries = slices.Concat(entries, deletionsOfMissing(r.prunable(current), wanted, current), unwantedDormant(current, wanted))
 	}
 	return entries
 }

@@ -188,6 +188,9 @@ func (h limitHandlers) apply(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		h.audit(r).Applied(prune, result.changes)
 	}
+	if err == nil && prune {
+		result.Warnings = append(result.Warnings, h.registry.PruneWarnings(body)...)
+	}
 	if finishEdit(w, h.registry, err) {
 		h.showAll(w, result)
 	}
