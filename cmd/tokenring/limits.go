@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -82,6 +83,11 @@ func getLimits(c *cobra.Command, p *adminPort, args []string) error {
 		if slices.ContainsFunc(all.Limits, func(l admin.Limit) bool { return len(l.Bans)+len(l.Grants) > 0 }) {
 			warn(c, "a limits file cannot contain bans and grants, so they are left out: -o json lists them")
 		}
+	}
+	if p.format == formatText {
+		var differences struct{ Warnings []string }
+		_ = json.Unmarshal(resp.JSON, &differences) // it has been decoded before
+		defer p.passOnWarnings(c, differences.Warnings, nil)
 	}
 	return show(c, p.format, resp.JSON, text)
 }

@@ -69,7 +69,9 @@ func (h limitHandlers) register(mux router, book billingBook) {
 	mux.HandleFunc("DELETE /v1/limits/{name}/overrides", h.delete)
 }
 
-func (h limitHandlers) list(w http.ResponseWriter, _ *http.Request) { h.showAll(w, editResult{}) }
+func (h limitHandlers) list(w http.ResponseWriter, _ *http.Request) {
+	h.showAll(w, editResult{Warnings: h.registry.Differences("")})
+}
 
 func (h limitHandlers) showAll(w http.ResponseWriter, result editResult) {
 	set := h.registry.Set()
@@ -92,7 +94,11 @@ func (h limitHandlers) get(w http.ResponseWriter, r *http.Request) {
 		respondError(w, err)
 		return
 	}
-	h.show(w, id, editResult{})
+	var result editResult
+	if id.Key == "" {
+		result.Warnings = h.registry.Differences(id.Limit)
+	}
+	h.show(w, id, result)
 }
 
 // show responds with the current state of one limit or one override. It reads no other entries, since there may be a

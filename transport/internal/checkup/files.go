@@ -53,3 +53,14 @@ func OfDormant(names []string) (found Findings) {
 	}
 	return found
 }
+
+// onDifferences names the limits that differ from the limits files. Commands are a proper way to change limits, so it is only a hint.
+func (found *Findings) onDifferences(all Setups) {
+	var texts []string
+	for _, s := range all {
+		texts = append(texts, s.Reply.Differences...)
+	}
+	for _, text := range distinct(texts) {
+		found.add(Files, Hint, "Write the change into the limits file, or enforce the file with tokenring limits apply.", "The %s.", text)
+	}
+}

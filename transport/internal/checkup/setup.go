@@ -30,6 +30,8 @@ type Setup struct {
 
 	Warnings []string `json:"warnings,omitempty"` // the warnings that the node has logged about its flags and files
 
+	Differences []string `json:"differences,omitempty"` // the limits that differ from the node's limits file
+
 	RedisError  string `json:"redis_error,omitempty"`  // why Redis has not responded just now
 	RedisEvicts bool   `json:"redis_evicts,omitempty"` // a Redis server evicts keys when it is full
 }
@@ -44,6 +46,7 @@ func OfSetups(all Setups, redis bool) (found Findings) {
 	found.onData(all, redis)
 	found.onProtection(all)
 	found.onRedis(all, redis)
+	found.onDifferences(all)
 	for _, s := range all {
 		for _, warning := range s.Reply.Warnings {
 			found.add(Files, Doubt, "Correct it, unless it is intended.", "%s: %s.", s.Node, warning)
