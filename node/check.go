@@ -27,6 +27,8 @@ type Check struct {
 	// Inline says that the check carries its limit in Rule, instead of naming a defined one.
 	Inline bool
 	Shadow bool // with Inline and Bucket: the limit denies nothing, and only reports what it would have denied
+	// Identified says that the key follows the limit's field identify, as in the request of a gateway.
+	Identified bool
 	// Unenforced says that the caller ignores a denial. The answer is unchanged, but the metrics count the check as
 	// allowed, and as one that would have been denied.
 	Unenforced bool

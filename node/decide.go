@@ -5,7 +5,9 @@ import (
 	"context"
 	"math"
 	"math/rand/v2"
+	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -111,6 +113,9 @@ func (n *Node) resolve(b *batch, i int, t *bucket.Take) *limits.Rule {
 		*a = Answer{Limit: UnknownLimit, Key: c.Key, Node: n.config.ID, Err: &UnknownLimitError{Name: c.Limit}}
 		return nil
 	}
+	if rule.Identify != "" && c.ignoresIdentify() {
+		n.metrics.ignoredHeaders.WithLabelValues(name).Inc()
+	}
 	var choice limits.Choice
 	if rule.Planned || c.Plan != "" {
 		rule, choice = b.choosePlan(rule, c)
@@ -162,6 +167,16 @@ func (n *Node) resolve(b *batch, i int, t *bucket.Take) *limits.Rule {
 		n.witness(b.limits, name, true)
 	}
 	return rule
+}
+
+// ignoresIdentify reports whether a check takes tokens for an address without having looked at a header, as a middleware does by default.
+func (c *Check) ignoresIdentify() bool {
+	mayBeAddress := !c.Identified && c.Cost > 0 && (strings.Count(c.Key, ".") == 3 || strings.HasSuffix(c.Key, "::/64"))
+	if !mayBeAddress {
+		return false
+	}
+	_, err := netip.ParseAddr(strings.TrimSuffix(c.Key, "/64"))
+	return err == nil
 }
 
 // resolveLimit returns a check's limit, and the rule for its key, which is nil if the limit is not defined. It also returns the

@@ -18,6 +18,7 @@ type metrics struct {
 	shadowed       *prometheus.CounterVec
 	durations      [paths]*latency.Histogram
 	missingHeaders *prometheus.CounterVec
+	ignoredHeaders *prometheus.CounterVec
 	unknownPlans   *prometheus.CounterVec
 	degraded       *prometheus.CounterVec
 	forwards       *prometheus.CounterVec
@@ -58,6 +59,8 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			"Checks that were allowed, and that a limit in shadow mode would have denied.", "limit"),
 		missingHeaders: counter("tokenring_identify_missing_total",
 			"Requests of gateways that lacked the identify header of a limit, and were limited by address.", "limit"),
+		ignoredHeaders: counter("tokenring_identify_ignored_total",
+			"Checks of a limit with identify that came from no gateway, and had an address as their key.", "limit"),
 		unknownPlans: counter("tokenring_unknown_plan_total",
 			"Checks whose caller or override named a plan that the limit does not have. The limit's own parameters applied.", "limit"),
 		degraded: counter("tokenring_degraded_total",
@@ -105,6 +108,7 @@ func (m *metrics) withCounts(before *countedLimits, set *limits.Set, extraNames 
 		}
 		if rule.Identify != "" {
 			m.missingHeaders.WithLabelValues(name)
+			m.ignoredHeaders.WithLabelValues(name)
 		}
 		if rule.HasPlans() {
 			m.unknownPlans.WithLabelValues(name)
@@ -139,6 +143,7 @@ func (m *metrics) deleteSeries(limit string) {
 		m.degraded.DeleteLabelValues(limit, policy.String())
 	}
 	m.missingHeaders.DeleteLabelValues(limit)
+	m.ignoredHeaders.DeleteLabelValues(limit)
 	m.shadowed.DeleteLabelValues(limit)
 	m.unknownPlans.DeleteLabelValues(limit)
 }

@@ -315,7 +315,8 @@ var readers = map[string]func(r *Recorder, m *dto.Metric){
 			r.historyOf(limit).of(result)[r.slot(0)] += n
 		}
 	},
-	"tokenring_unknown_plan_total": func(r *Recorder, m *dto.Metric) { r.trouble(UnknownPlan+label(m, "limit"), "", m) },
+	"tokenring_identify_ignored_total": func(r *Recorder, m *dto.Metric) { r.trouble(IgnoredIdentify+label(m, "limit"), "", m) },
+	"tokenring_unknown_plan_total":     func(r *Recorder, m *dto.Metric) { r.trouble(UnknownPlan+label(m, "limit"), "", m) },
 	"tokenring_degraded_total": func(r *Recorder, m *dto.Metric) {
 		r.count(m, "degraded by "+label(m, "policy"), func(h *history) *[Steps]float64 { return &h.degraded })
 	},

@@ -45,6 +45,9 @@ const Lost = "lost "
 // UnknownPlan is a prefix of keys in Report.Troubles. A limit's name follows, and the value counts checks with an undefined plan.
 const UnknownPlan = "unknown plan "
 
+// IgnoredIdentify is a prefix of keys in Report.Troubles. A limit's name follows, and the value counts checks by address in spite of identify.
+const IgnoredIdentify = "ignored identify "
+
 // FlagRefused is a prefix of keys in Report.Troubles. The name of a flag follows: config, tokens, gossip-keys, peer-cert or
 // tls-cert. The key is present while the node rejects a change to that flag's file, or to a file that is loaded with it.
 const FlagRefused = "file of "

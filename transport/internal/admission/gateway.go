@@ -73,6 +73,7 @@ func (g *Gate) AppendForGateway(
 		to[i].Literal = true
 	}
 	for i, name := range names {
+		to[first+i].Identified = true
 		to[first+i].Plan = g.planOf(name, e.Peer, sent)
 		to[first+i].Itemized = len(names) > 1 // the response headers list each limit
 	}

@@ -138,3 +138,12 @@ func (found *Findings) onUnknownPlans(all []Report) {
 			total(checks), listHighest(checks))
 	}
 }
+
+// onIgnoredIdentify is no Fault, since an application may use the address on purpose, for visitors without the header.
+func (found *Findings) onIgnoredIdentify(all []Report) {
+	if checks := problemsByLimit(all, report.IgnoredIdentify); len(checks) > 0 {
+		found.add(Callers, Doubt, "Unless these are visitors without the header, give the middleware a key that reads it.",
+			"A limit with identify is counted by address, since only gateways and the proxy read that field (%d checks in the last five minutes; limits: %s).",
+			total(checks), listHighest(checks))
+	}
+}

@@ -80,6 +80,7 @@ func OfCluster(all []Report, nodes []Member, redis bool) (found Findings) {
 	found.onRefusedCallers(all)
 	found.onProblems(all)
 	found.onUnknownPlans(all)
+	found.onIgnoredIdentify(all)
 	found.onDifferingFiles(all)
 	found.onUsageRefusals(all)
 	found.onUsageAtRisk(all, nodes)
