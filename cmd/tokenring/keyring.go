@@ -22,9 +22,8 @@ nodes:
   2. "use" makes it the key that all nodes encrypt with.
   3. "remove" deletes the old key.
 
-These commands do not change the --gossip-keys files, which nodes read at
-startup. Add the new key to each node's file after step 1, and remove the old
-key from it after step 3.`,
+Nodes save each step in --data, and use those keys until their --gossip-keys
+file changes. A node without --data, and a new one, needs the key in that file.`,
 		Example: `  tokenring keyring list
   tokenring keyring install
   tokenring keyring use 1f2e3d4c
@@ -74,11 +73,8 @@ func newKeyChange(change members.KeyChange, use, short string) *cobra.Command {
 		if err := show(c, p.format, resp.JSON, keyringTable(list)); err != nil {
 			return err
 		}
-		if change == members.RemoveKey {
-			_, err = fmt.Fprintln(c.ErrOrStderr(), `Delete the key from the --gossip-keys file of each node too, and put the key in
-use on the first line. A node that starts with a removed key cannot join.`)
-		} else if isGenerated {
-			_, err = fmt.Fprintf(c.ErrOrStderr(), "Add this line to the --gossip-keys file of each node, and move it to the top\nwhen the key is in use:\n%s\n", args[0])
+		if isGenerated {
+			_, err = fmt.Fprintf(c.ErrOrStderr(), "Keep this key. Nodes without --data, and new ones, need it on the first line of\n--gossip-keys once it is in use:\n%s\n", args[0])
 		}
 		return err
 	})

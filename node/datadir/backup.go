@@ -17,6 +17,9 @@ import (
 // faster than writing a snapshot, so few attempts are needed.
 const backupAttempts = 100
 
+// KeyringLog is the name of the log with the gossip keys. They are secret, so a backup leaves it out.
+const KeyringLog = "keyring"
+
 // errReplaced says that a snapshot was completed while the files of a backup were being opened.
 var errReplaced = errors.New("the snapshot is replaced faster than the files can be opened: try again")
 
@@ -64,6 +67,9 @@ func (b *backup) run(w io.Writer) error {
 		return err
 	}
 	for _, name := range logs { // open the logs after the buckets, so that the archived limits are no older than the buckets
+		if name == KeyringLog {
+			continue
+		}
 		if err := b.openLog(name); err != nil {
 			return err
 		}

@@ -28,6 +28,9 @@ type Keyring struct {
 	mu           sync.Mutex // guards what follows, and the content of the ring
 	state        keyringState
 	reloadedKeys [][]byte // the keys from the last Reload of the key file, which tryNextKey falls back on; or nil
+	fileKeys     [][]byte // the keys of the key file as it was read last
+
+	saver keyringSaver
 }
 
 // keyringState is the keyring in the form that nodes send to each other.
@@ -69,7 +72,7 @@ func ParseKeyring(file []byte) (*Keyring, error) {
 	if err != nil {
 		return nil, fmt.Errorf("make keyring: %w", err)
 	}
-	return &Keyring{ring: ring, state: keyringState{Keys: keys}}, nil
+	return &Keyring{ring: ring, state: keyringState{Keys: keys}, fileKeys: keys}, nil
 }
 
 // parseKey decodes a base64 key. Its errors do not quote the input, which may be a secret.
@@ -134,6 +137,7 @@ func (k *Keyring) merge(message []byte) (updated bool, err error) {
 			return false, fmt.Errorf("read keyring: %w", err)
 		}
 	}
+	defer k.save()
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if next.Version == 0 || next.compare(&k.state) <= 0 {
@@ -175,7 +179,7 @@ func (k *Keyring) Reload(file []byte) error {
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.reloadedKeys = next.state.Keys
+	k.reloadedKeys, k.fileKeys = next.state.Keys, next.state.Keys
 	return nil
 }
 
@@ -213,6 +217,7 @@ func (k *Keyring) publishFileKeys(author string) error {
 
 // edit applies change to a copy of the keys, and stores the result as the next version of the keyring.
 func (k *Keyring) edit(author string, change func(keys [][]byte) ([][]byte, error)) error {
+	defer k.save()
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	keys, err := change(slices.Clone(k.state.Keys))

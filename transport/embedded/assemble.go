@@ -11,6 +11,7 @@ import (
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node"
+	"github.com/tokenring/tokenring/node/datadir"
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/members"
 	"github.com/tokenring/tokenring/node/refusals"
@@ -45,6 +46,9 @@ func New(c Config) (n *Node, err error) {
 		return nil, err
 	}
 	c.logWarnings(found)
+	if err := c.restoreKeyring(); err != nil {
+		return nil, dataError(err)
+	}
 	if c.Replicas != 0 {
 		c.Replicas = 1
 	}
@@ -55,6 +59,18 @@ func New(c Config) (n *Node, err error) {
 		return nil, &ConfigError{Field: "Registry", Problem: "build the node with it: " + conflict.Error(), Want: wantRegistry}
 	}
 	return n, err
+}
+
+// restoreKeyring loads the gossip keys of the last rotation. It must precede any contact with the cluster.
+func (c *Config) restoreKeyring() error {
+	if c.Keyring == nil || c.Data == nil {
+		return nil
+	}
+	log, err := c.Data.Log(datadir.KeyringLog)
+	if err != nil {
+		return err
+	}
+	return c.Keyring.Restore(log)
 }
 
 // assemble builds and connects the parts of a node. Many parts depend on each other. Where one needs a part that is

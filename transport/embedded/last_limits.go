@@ -30,6 +30,9 @@ const fetchRetryTime = 5 * time.Second
 func LastLimits(ctx context.Context, c Config) (set *limits.Set, source string, err error) {
 	c = c.withRequiredDefaults()
 	var failures []error
+	if err := c.restoreKeyring(); err != nil {
+		failures = append(failures, fmt.Errorf("the gossip keys: %w", err))
+	}
 	var saved *limits.Set
 	if c.Data != nil {
 		saved, err = c.savedLimits()

@@ -12,6 +12,10 @@ type Setup struct {
 	OpenToStrangers bool `json:"open_to_strangers,omitempty"` // other hosts reach its gossip or peer port, and need no keys to join
 	AcceptPlain     bool `json:"accept_plain,omitempty"`
 
+	// The file of --gossip-keys lacks the key in use, and the data directory has it, or lacks it too.
+	KeyOnlyInData bool `json:"key_only_in_data,omitempty"`
+	KeyUnsaved    bool `json:"key_unsaved,omitempty"`
+
 	ClientTLS  bool     `json:"client_tls,omitempty"`  // it has a certificate for clients
 	PlainPorts []string `json:"plain_ports,omitempty"` // flags of the client ports that other hosts reach without TLS
 
@@ -47,6 +51,7 @@ func OfSetups(all Setups, redis bool) (found Findings) {
 	found.onProtection(all)
 	found.onRedis(all, redis)
 	found.onDifferences(all)
+	found.onGossipKeys(all)
 	for _, s := range all {
 		for _, warning := range s.Reply.Warnings {
 			found.add(Files, Doubt, "Correct it, unless it is intended.", "%s: %s.", s.Node, warning)
