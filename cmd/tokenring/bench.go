@@ -23,6 +23,7 @@ import (
 // A bench has the settings of the command bench.
 type bench struct {
 	addrs    addresses
+	first    *adminapi.Client // has the TLS settings and the token
 	protocol string
 	limit    string
 	prefix   string // prepended to every key
@@ -72,16 +73,17 @@ high enough.`,
   tokenring bench --protocol client --spread zipf --callers 200 -o json`,
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error {
+			b.first = adminapi.HTTP.At(b.addrs[0])
 			if !c.Flags().Changed("addr") {
 				port := adminapi.HTTP
 				if b.protocol != protocolHTTP {
 					port = adminapi.GRPC
 				}
-				addr, err := port.ImpliedAddr()
+				found, err := port.Find(c.Context())
 				if err != nil {
 					return err
 				}
-				b.addrs = addresses{addr}
+				b.first, b.addrs = found, addresses{found.Addr}
 			}
 			if err := b.validate(); err != nil {
 				return err
@@ -168,7 +170,7 @@ func (b *bench) run(ctx context.Context, stdout io.Writer) error {
 // tryOnce sends one check before the measurement, so that a wrong address or token gets the same helpful error as in
 // tokenring check. It uses a separate key, so that the measured keys lose no token.
 func (b *bench) tryOnce(ctx context.Context, open func(int) (loadgen.Asker, error)) error {
-	a, key := adminapi.HTTP.At(b.addrs[0]), b.prefix+"probe"
+	a, key := b.first, b.prefix+"probe"
 	if b.protocol == protocolHTTP {
 		_, _, err := a.Check(ctx, adminapi.CheckRequest{Limit: b.limit, Key: key, Cost: 1})
 		return err
@@ -191,11 +193,11 @@ func (b *bench) tryOnce(ctx context.Context, open func(int) (loadgen.Asker, erro
 // open returns a function that creates the client for each concurrent caller, and one that closes the connections of all
 // those clients.
 func (b *bench) open(ctx context.Context) (func(int) (loadgen.Asker, error), func(), error) {
-	settings, err := adminapi.HTTP.At(b.addrs[0]).TLS()
+	settings, err := b.first.TLS()
 	if err != nil {
 		return nil, nil, err
 	}
-	token, secured := adminapi.Token(), grpc.WithTransportCredentials(insecure.NewCredentials())
+	token, secured := b.first.Token(), grpc.WithTransportCredentials(insecure.NewCredentials())
 	if settings != nil {
 		secured = grpc.WithTransportCredentials(credentials.NewTLS(settings))
 	}

@@ -26,8 +26,7 @@ func clientFor(c *cobra.Command, port adminapi.Port) (*adminapi.Client, error) {
 	if c.Flags().Changed(port.Flag) {
 		return port.At(c.Flag(port.Flag).Value.String()), nil
 	}
-	addr, err := port.ImpliedAddr()
-	return port.At(addr), err
+	return port.Find(c.Context())
 }
 
 // An adminPort has the client and the output settings of a command that calls the admin port of a node.

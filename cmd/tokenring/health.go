@@ -18,7 +18,8 @@ func newHealth() *cobra.Command {
 		Long: `Check whether a node is ready, and report the result in the exit code.
 
 Without --addr, the command finds the node on its own host, with or without TLS,
-from TOKENRING_HTTP, or from HOST and PORT if the node runs as ratelimit.`,
+from TOKENRING_HTTP, or from HOST and PORT if the node runs as ratelimit. If
+none runs there and TOKENRING_CA is set, it asks the host in TOKENRING_ADMIN.`,
 		Example: `  tokenring health
   tokenring health --addr 10.0.0.1:8080`,
 		Annotations: exits("0 ready, 1 not ready or error"),

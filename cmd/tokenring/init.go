@@ -18,7 +18,7 @@ To try it on one machine, use 127.0.0.1, 127.0.0.2 and so on. The directory
 
   HOST/       settings, limits, secrets and certificates of each node
   callers/    CA certificate and access token for services that send checks
-  operator/   CA certificate and read-only access token, for doctor and usage
+  operator/   CA certificate, admin-token for all commands, read-only token
   ca/         private keys of the CAs: keep them off the hosts, and back them up
 
 No file is ever overwritten. To add a host, run the command again with the same

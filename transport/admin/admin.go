@@ -127,6 +127,7 @@ func register(mux router, c Config) {
 	keyringHandler{c.Keyring, audits}.register(mux)
 	reports := &reportCollector{config: c}
 	reports.register(mux)
+	mux.HandleFunc("GET /v1/access", reports.access)
 	mux.HandleFunc("GET /v1/members", reports.members)
 	mux.Handle("GET /v1/usage/{name}", usageHandler{c.Usage, c.Limits})
 	gaps, _ := c.Usage.(gapStore)

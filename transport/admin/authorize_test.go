@@ -166,7 +166,7 @@ func TestReadPermission(t *testing.T) {
 		"PUT /v1/keys/{limit}/grant": admin, "DELETE /v1/keys/{limit}/grant": admin,
 		"GET /scripts/{file}": read, "GET /v1/events": read, "GET /v1/limits/{name}/suggest": read,
 		"GET /v1/gaps": read, "GET /v1/doctor": read, "PUT /v1/gaps/{id}/accepted": admin,
-		"GET /v1/keyring": admin, "POST /v1/keyring/{change}": admin,
+		"GET /v1/access": admin, "GET /v1/keyring": admin, "POST /v1/keyring/{change}": admin,
 		"GET /debug/pprof/": admin, "GET /debug/pprof/cmdline": admin, "GET /debug/pprof/profile": admin,
 		"GET /debug/pprof/symbol": admin, "GET /debug/pprof/trace": admin,
 	}

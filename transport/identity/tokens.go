@@ -2,6 +2,7 @@ package identity
 
 import (
 	"bytes"
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -49,13 +50,26 @@ func (e *RightError) Error() string {
 //
 // Tokens are safe for concurrent use, also while they are replaced. Only their SHA-256 digests are kept in
 // memory. So the time of a lookup does not tell how much of a guessed token is right.
-type Tokens struct{ current atomic.Pointer[grants] }
+type Tokens struct {
+	current atomic.Pointer[grants]
+	own     atomic.Pointer[string] // see OfHost
+}
+
+// OfHost returns a token with the permission key, for the commands that run on the node's own host. It is in no file, and only these
+// Tokens accept it.
+func (t *Tokens) OfHost() string {
+	t.own.CompareAndSwap(nil, new(rand.Text()))
+	return *t.own.Load()
+}
+
+var hostGrant = &grant{"host", []Right{MayKey}}
 
 // grants is the content of a file of tokens.
 type grants struct {
 	anonymous bool                         // clients without a token may send checks
 	unsaid    bool                         // the file does not have the field anonymous
 	known     map[[sha256.Size]byte]*grant // by the digest of a token
+	own       *atomic.Pointer[string]      // Tokens.own
 }
 
 // A grant says what one token may do.
@@ -113,7 +127,7 @@ func (t *Tokens) Replace(file []byte) error {
 			return fmt.Errorf("read tokens: %w", at(content.Anonymous.Line, "anonymous: expected true or false"))
 		}
 	}
-	next := &grants{anonymous: anonymous, unsaid: content.Anonymous.IsZero(), known: map[[sha256.Size]byte]*grant{}}
+	next := &grants{anonymous: anonymous, unsaid: content.Anonymous.IsZero(), known: map[[sha256.Size]byte]*grant{}, own: &t.own}
 	for i, e := range content.Tokens {
 		if err := next.add(e); err != nil {
 			if len(e.Token) < shortestToken { // name and token may be swapped, and the error must not leak a token
@@ -315,7 +329,12 @@ func (g *grants) of(authorization string) *grant {
 	if len(authorization) < len(scheme) || !strings.EqualFold(authorization[:len(scheme)], scheme) {
 		return nil
 	}
-	return g.known[sha256.Sum256([]byte(strings.TrimSpace(authorization[len(scheme):])))]
+	digest := sha256.Sum256([]byte(strings.TrimSpace(authorization[len(scheme):])))
+	known := g.known[digest]
+	if own := g.own.Load(); known == nil && own != nil && digest == sha256.Sum256([]byte(*own)) {
+		return hostGrant
+	}
+	return known
 }
 
 // may reports whether a token has a right. MayKey includes MayCheck: a client that may choose any key may also

@@ -315,7 +315,7 @@ func state(p port) {
 	p.valid(400, "GET /v1/events?cursor=x", "")
 	p.valid(404, "GET /v1/limits/nobody/suggest", "")
 	p.invalid(400, "GET /v1/top", "")
-	for _, path := range []string{"/v1/overview", "/v1/doctor", "/v1/members", "/v1/ring", "/v1/keyring", "/rlconfig"} {
+	for _, path := range []string{"/v1/overview", "/v1/doctor", "/v1/members", "/v1/ring", "/v1/access", "/v1/keyring", "/rlconfig"} {
 		p.valid(200, "GET "+path, "")
 	}
 }

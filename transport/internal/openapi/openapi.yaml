@@ -818,6 +818,18 @@ paths:
           description: The partitions, as this node sees them.
           content: {application/json: {schema: {$ref: "#/components/schemas/Ring"}}}
 
+  /v1/access:
+    get:
+      <<: *adminOperation
+      operationId: getAccess
+      summary: Get what a command on the node's host needs to send checks
+      description: Returns 403 to other hosts.
+      responses:
+        <<: *adminErrors
+        "200":
+          description: The ports for callers, and a token that this node accepts until it stops.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Access"}}}
+
   /v1/keyring:
     get:
       <<: *adminOperation
@@ -1714,6 +1726,18 @@ components:
         unmerged:
           type: boolean
           description: This node may have usage that the owner has not merged yet, as after a restart from disk. Absent otherwise.
+    Access:
+      type: object
+      required: [http, grpc]
+      properties:
+        http: {$ref: "#/components/schemas/CallerPort"}
+        grpc: {$ref: "#/components/schemas/CallerPort"}
+        token: {type: string}
+    CallerPort:
+      type: object
+      properties:
+        addr: {type: string}
+        certificate: {type: string, description: "With TLS, the port's certificate as DER in base64."}
     Keyring:
       type: object
       required: [keys]

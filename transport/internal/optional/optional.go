@@ -20,6 +20,8 @@ type (
 	MinNodesReporter interface{ BelowMinNodes() bool }
 	// A WarningReporter describes a problem that does not make the node unready, or returns "".
 	WarningReporter interface{ Warning() string }
+	// An AccessReporter says how commands on the node's host can send checks.
+	AccessReporter interface{ Access() Access }
 	// A SetupSurveyor fetches the configuration of all nodes.
 	SetupSurveyor interface {
 		Setups(context.Context) survey.Result[checkup.Setup]
@@ -33,4 +35,18 @@ type Reports interface {
 	MinNodesReporter
 	WarningReporter
 	SetupSurveyor
+	AccessReporter
+}
+
+// An Access is the response to GET /v1/access.
+type Access struct {
+	HTTP  Endpoint `json:"http"`
+	GRPC  Endpoint `json:"grpc"`
+	Token string   `json:"token,omitempty"` // "" if the node has no tokens
+}
+
+// An Endpoint is a port for callers.
+type Endpoint struct {
+	Addr        string `json:"addr,omitempty"`        // its listen address, or "" if it is closed
+	Certificate []byte `json:"certificate,omitempty"` // in DER, or nil without TLS
 }

@@ -101,6 +101,8 @@ func (c *Client) TLS() (*tls.Config, error) {
 	switch {
 	case c.own == ownTLS:
 		return &tls.Config{InsecureSkipVerify: true}, nil
+	case c.ownCertificate != nil && ca == "":
+		return pinned(c.ownCertificate), nil
 	case c.own == ownPlain || isLocalAdminPort || !expectsTLS:
 		return nil, nil
 	case ca == "":

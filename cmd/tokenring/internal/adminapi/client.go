@@ -40,6 +40,9 @@ type Client struct {
 	port Port
 	own  ownScheme    // if set, forces HTTP or unverified HTTPS without a token, whatever the environment says
 	kept *http.Client // see KeepAlive; nil if each request opens a connection
+
+	ownToken       string // from the admin port of this machine: see useOwnNode
+	ownCertificate []byte
 }
 
 type request struct {
@@ -96,7 +99,7 @@ func (c *Client) send(ctx context.Context, r request) (Response, error) {
 	if c.ConfirmDiscard != nil && req.Method != http.MethodGet {
 		req.Header.Set(confirmHeader, "true")
 	}
-	if token := Token(); token != "" && c.own == "" {
+	if token := c.Token(); token != "" && c.own == "" {
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
 	oneShot := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: settings}}

@@ -23,7 +23,7 @@ const setCA = "set " + daemon.CAVariable + " to its CA file. For a cluster from 
 var errNothingListens = errors.New("nothing listens")
 
 // An OtherHostError says that nothing listens at a default address, while TOKENRING_ADMIN names another host. Commands do not
-// turn to that host unasked: health would hide a dead local node, and check and bench would consume another cluster's tokens.
+// turn to it without its CA: health would hide a dead local node, and check and bench would consume another cluster's tokens.
 type OtherHostError struct {
 	addr string
 	Flag string // the flag and its value that call the other host, quoted for a shell

@@ -35,16 +35,19 @@ func readHealth(resp Response, err error) (warning string, _ error) {
 	return "", fmt.Errorf("not ready: %.200s", resp.JSON)
 }
 
-// OwnHealth is Health for the node on this host.
+// OwnHealth is Health for the node on this host, or on a workstation for that in TOKENRING_ADMIN.
 func OwnHealth(ctx context.Context) (warning string, err error) {
 	addr := ownNode(ctx, os.Environ())
+	if remote := HTTP.At(addr).onSecuredAdminHost(ctx); remote != nil {
+		return remote.Health(ctx)
+	}
 	warning, err = readHealth(ownReadyz(ctx, addr))
 	isGuess := addr == HTTP.Default && os.Getenv(HTTP.Variable) == ""
 	if !isGuess || !errors.Is(err, errNothingListens) {
 		return warning, err
 	}
 	// A settings file may have moved the HTTP port, or bound it to another address.
-	view, found := ownRing(ctx)
+	view, found := askOwnAdmin(ctx, "/v1/ring", func(r *admin.RingView) bool { return r.Node != "" })
 	switch {
 	case !found:
 		return "", err
@@ -52,17 +55,6 @@ func OwnHealth(ctx context.Context) (warning string, err error) {
 		return "", errors.New("not ready: " + view.NotReady)
 	}
 	return view.Warning, nil
-}
-
-// ownRing calls GET /v1/ring on the admin port of this host.
-func ownRing(ctx context.Context) (view admin.RingView, found bool) {
-	addr, err := Admin.ImpliedAddr()
-	c := &Client{Addr: addr, port: Admin, own: ownPlain}
-	if err != nil || !c.local() {
-		return view, false
-	}
-	view, _, err = call(ctx, c, request{path: "/v1/ring"}, func(r *admin.RingView) bool { return r.Node != "" })
-	return view, err == nil
 }
 
 // ownNode returns the HTTP address of the node that runs with the same variables as this command, as it does for

@@ -60,6 +60,7 @@ type sharedFile struct {
 const (
 	gossipKeysName = "gossip.keys"
 	tokensName     = "tokens.yaml"
+	adminTokenName = "admin-token"
 	limitsName     = "limits.yaml"
 )
 
@@ -94,13 +95,15 @@ func newCluster(name, dir string, now time.Time) (*cluster, []file, error) {
 	}
 	callerToken := hex.EncodeToString(random(24))
 	operatorToken := hex.EncodeToString(random(24))
+	adminToken := hex.EncodeToString(random(24))
 	c := &cluster{name: name, dir: dir, now: now, peers: peers, clients: clients, shared: map[string][]byte{
 		gossipKeysName: []byte(base64.StdEncoding.EncodeToString(random(32)) + "\n"),
-		tokensName:     fmt.Appendf(nil, tokensTemplate, callerToken, operatorToken),
+		tokensName:     fmt.Appendf(nil, tokensTemplate, callerToken, operatorToken, adminToken),
 		limitsName:     []byte(starterLimits),
 	}}
 	files := slices.Concat(peers.files(caDir, peerCA), clients.files(caDir, tlsCA), c.sharedFilesIn(caDir),
 		c.credentials(callersDir, callerToken), c.credentials(operatorDir, operatorToken))
+	files = append(files, file{filepath.Join(operatorDir, adminTokenName), []byte(adminToken + "\n"), secretMode})
 	return c, append(files, file{nameFile, []byte(name + "\n"), publicMode}), nil
 }
 

@@ -16,7 +16,7 @@ const firstStepsText = `Wrote the cluster %s to %s:
 
 HOST/       settings, limits, secrets and certificates of each node
 callers/    CA certificate and access token for services that send checks
-operator/   CA certificate and read-only access token, for doctor and usage
+operator/   CA certificate, admin-token for all commands, read-only token
 ca/         private keys of the CAs: keep them off the hosts, and back them up
 %s
 %s
@@ -24,20 +24,23 @@ Send a billed request, export the usage, and check the cluster:
 
   curl -f --cacert %s -H "Authorization: Bearer $(cat %s)" %s
   export TOKENRING_CA=%s TOKENRING_TOKEN="$(cat %s)"
-  tokenring usage api --admin %s
-  tokenring doctor --admin %s
+%s  tokenring usage api%s
+  tokenring doctor%[11]s
 
-The certificates expire on %s. Renew them with --renew.
+The certificates expire on %[12]s. Renew them with --renew.
 `
 
 func (c *cluster) firstSteps(hosts []host) string {
 	first := hosts[0]
-	// The printed commands use --admin and do not export TOKENRING_ADMIN, which a later serve would take as its listen address.
 	admin := input.ShellWord(first.at(adminPort))
+	export, flag := "  export TOKENRING_ADMIN="+admin+"\n", ""
+	if first.isLoopback() { // a later serve on this machine would take the variable as its listen address
+		export, flag = "", " --admin "+admin
+	}
 	url := "https://" + first.at(httpPort) + "/v1/check?limit=api&key=test"
 	return fmt.Sprintf(firstStepsText, c.name, c.path(), sizeNote(len(hosts))+c.protectionNote(), c.startSteps(hosts),
 		c.path(callersDir, "ca.crt"), c.path(callersDir, "token"), input.ShellWord(url),
-		c.path(operatorDir, "ca.crt"), c.path(operatorDir, "token"), admin, admin, c.expiry())
+		c.path(operatorDir, "ca.crt"), c.path(operatorDir, adminTokenName), export, flag, c.expiry())
 }
 
 func sizeNote(size int) string {

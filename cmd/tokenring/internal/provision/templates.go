@@ -95,6 +95,7 @@ anonymous: false
 tokens:
   - {name: callers, token: %q, may: [key]}
   - {name: operator, token: %q, may: [read]}
+  - {name: admin, token: %q, may: [admin, key]}
 `
 
 const starterLimits = `# Reloaded when it changes. Keep it identical on all nodes, and check it with "sudo tokenring validate FILE".
