@@ -44,7 +44,7 @@ const (
 
 // doctor serves GET /v1/doctor: it runs all health checks of the cluster, and responds with their results.
 func (o *reportCollector) doctor(w http.ResponseWriter, r *http.Request) {
-	ignored, err := readIgnored(r)
+	ignored, beforeStop, err := readDoctorQuery(r)
 	if err != nil {
 		respondError(w, err)
 		return
@@ -65,8 +65,12 @@ func (o *reportCollector) doctor(w http.ResponseWriter, r *http.Request) {
 	found := slices.Concat(o.findings(&latest.Overview, latest.reports, gaps), ofChecklist,
 		checkup.OfOperatorClock(latest.Node, ahead, len(setups) > 1 || latest.Redis))
 	firstExpiry := checkup.FirstExpiry(reports)
+	checks := checkup.Checks
+	if beforeStop {
+		checks, found, unreported = checkup.BeforeStop, checkup.OfStop(reports, nodes, setups, gaps, latest.Redis), nil
+	}
 	d := diagnosis{OK: true, Node: latest.Node, Cluster: latest.Cluster}
-	for _, c := range checkup.Checks {
+	for _, c := range checks {
 		result := evaluate(c, found, unreported)
 		if result.Status == statusFailed && slices.Contains(ignored, c.Name) {
 			result.Status = statusIgnored
@@ -101,12 +105,16 @@ func evaluate(c checkup.Check, all checkup.Findings, unreported []string) checkR
 	return result
 }
 
-// readIgnored returns the health checks that the query parameter ignore lists. Their failure does not fail the
+// readDoctorQuery returns the health checks that the query parameter ignore lists. Their failure does not fail the
 // diagnosis.
-func readIgnored(r *http.Request) (ignored []string, err error) {
-	query, err := readQuery(r, "ignore")
+func readDoctorQuery(r *http.Request) (ignored []string, beforeStop bool, err error) {
+	query, err := readQuery(r, "ignore", "before_stop")
 	if err != nil {
-		return nil, err
+		return nil, false, err
+	}
+	value := query.Get("before_stop")
+	if query.Has("before_stop") && value != "true" && value != "false" {
+		return nil, false, fmt.Errorf("before_stop: %.40q is not a boolean: expected true or false", value)
 	}
 	var names []string
 	for _, c := range checkup.Checks {
@@ -115,11 +123,11 @@ func readIgnored(r *http.Request) (ignored []string, err error) {
 	for name := range strings.SplitSeq(query.Get("ignore"), ",") {
 		name = strings.TrimSpace(name)
 		if name != "" && !slices.Contains(names, name) {
-			return nil, fmt.Errorf("ignore: %.40q is not a check: expected some of %s", name, strings.Join(names, ", "))
+			return nil, false, fmt.Errorf("ignore: %.40q is not a check: expected some of %s", name, strings.Join(names, ", "))
 		}
 		ignored = append(ignored, name)
 	}
-	return ignored, nil
+	return ignored, value == "true", nil
 }
 
 func (o *reportCollector) fetchSetups(ctx context.Context) checkup.Setups {

@@ -145,17 +145,21 @@ func (found *Findings) onData(all Setups, redis bool) {
 
 // onRedis reports problems with Redis, whether it is the backend or only used by the failure policy.
 func (found *Findings) onRedis(all Setups, isBackend bool) {
-	isFailing := func(s Setup) bool { return s.RedisError != "" }
-	if at := slices.IndexFunc(all, func(s survey.Replied[Setup]) bool { return isFailing(s.Reply) }); at >= 0 {
-		found.add(Redis, Fault, "Check Redis, --redis-url, and the network between Redis and the nodes.",
-			"Calls to Redis fail on %s: %s.", all.Where(isFailing), all[at].Reply.RedisError)
-	}
+	found.onFailingRedis(all)
 	if nodes := all.Where(func(s Setup) bool { return s.RedisEvicts }); nodes != "" {
 		*found = append(*found, OfEvictingRedis("The Redis of "+nodes)...)
 	}
 	if isBackend && len(all) == 1 && all[0].Reply.Seeds == 0 {
 		found.add(Size, Doubt, "Set --join, unless this is the only node.",
 			"Redis has only the usage, so nodes that share it without --join do not share bans, grants, edits of limits or events.")
+	}
+}
+
+func (found *Findings) onFailingRedis(all Setups) {
+	isFailing := func(s Setup) bool { return s.RedisError != "" }
+	if at := slices.IndexFunc(all, func(s survey.Replied[Setup]) bool { return isFailing(s.Reply) }); at >= 0 {
+		found.add(Redis, Fault, "Check Redis, --redis-url, and the network between Redis and the nodes.",
+			"Calls to Redis fail on %s: %s.", all.Where(isFailing), all[at].Reply.RedisError)
 	}
 }
 
@@ -168,7 +172,7 @@ func (found *Findings) onProtection(all Setups) {
 	billing := all.Where(func(s Setup) bool { return s.Bills })
 	switch {
 	case with != "" && without != "":
-		found.add(Protection, Fault, "Give all nodes the same setting. During that rolling restart, use --ignore protect-usage.",
+		found.add(Protection, Fault, "Give all nodes the same setting. Between the restarts, use tokenring doctor --before-stop.",
 			"--protect-usage is set on %s, but not on %s, where an edit or a reset can still erase billed usage.", with, without)
 	case with != "" && older != "":
 		found.add(Protection, Hint, "Finish the upgrade.",

@@ -785,6 +785,10 @@ paths:
           in: query
           description: Names of checks that may fail, separated by commas.
           schema: {type: string}
+        - name: before_stop
+          in: query
+          description: Check only whether this node may be stopped now, without lost usage or failed checks.
+          schema: {type: boolean}
       responses:
         <<: *adminErrors
         "200":

@@ -36,11 +36,15 @@ type Diagnosis struct {
 }
 
 // Doctor runs the diagnostic checks, of which the ignored ones may fail.
-func (c *Client) Doctor(ctx context.Context, ignored []string) (Diagnosis, Response, error) {
-	r := request{path: "/v1/doctor", noRoute: tooOld}
+func (c *Client) Doctor(ctx context.Context, ignored []string, beforeStop bool) (Diagnosis, Response, error) {
+	query := url.Values{}
 	if len(ignored) > 0 {
-		r.path += "?ignore=" + url.QueryEscape(strings.Join(ignored, ","))
+		query.Set("ignore", strings.Join(ignored, ","))
 	}
+	if beforeStop {
+		query.Set("before_stop", "true")
+	}
+	r := request{path: strings.TrimSuffix("/v1/doctor?"+query.Encode(), "?"), noRoute: tooOld}
 	return call(ctx, c, r, func(v *Diagnosis) bool { return len(v.Checks) > 0 })
 }
 
