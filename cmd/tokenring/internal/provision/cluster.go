@@ -78,6 +78,7 @@ type cluster struct {
 	// Any certificate from the peers CA lets its holder join the cluster, so another CA signs those that nodes present to clients.
 	peers, clients *authority
 	hosts, sans    []host
+	removed        host // one of hosts that this run removes, or ""
 	protectsUsage  bool
 	shared         map[string][]byte // the files that are the same on all hosts, by name; nil until loadShared
 	sources        []string          // the paths from which loadShared has read
@@ -304,7 +305,7 @@ func (c *cluster) certificates(dir string, h host) ([]file, error) {
 // hostFiles returns the directories of new hosts, and then their entries in hostsDir.
 func (c *cluster) hostFiles(added []host) ([]file, error) {
 	var files, entries []file
-	all := sorted(c.hosts, added)
+	all := sorted(c.staying(), added)
 	for _, h := range added {
 		dir := string(h)
 		certificates, err := c.certificates(dir, h)

@@ -23,27 +23,50 @@ type file struct {
 	mode fs.FileMode
 }
 
-// writeAll creates all files or none, in their order, with the directories that they need. It never replaces a file.
-func writeAll(ctx context.Context, dir string, files []file) error {
+// A move renames a path below the output directory.
+type move struct{ from, to string }
+
+// writeAll makes the moves and creates all files, or does nothing. It takes them in their order, with the directories that they need. It never replaces a file.
+func writeAll(ctx context.Context, dir string, files []file, moves ...move) error {
 	var w writer
+	err := w.writeAll(ctx, dir, files, moves)
+	if err == nil {
+		return nil
+	}
+	if left := w.undo(); left != nil {
+		return fmt.Errorf("%w, and not all new files could be removed: %w", err, left)
+	}
+	return fmt.Errorf("%w: nothing was written", err)
+}
+
+// A writer remembers how to undo what it has done.
+type writer struct{ undos []func() error }
+
+func (w *writer) writeAll(ctx context.Context, dir string, files []file, moves []move) error {
+	for _, m := range moves {
+		from, to := filepath.Join(dir, m.from), filepath.Join(dir, m.to)
+		if err := w.makeDir(filepath.Dir(to)); err != nil {
+			return err
+		}
+		if err := os.Rename(from, to); err != nil {
+			return err
+		}
+		w.undos = append(w.undos, func() error { return os.Rename(to, from) })
+	}
 	for _, f := range files {
-		err := context.Cause(ctx)
-		if err == nil {
-			err = w.create(filepath.Join(dir, f.path), f.data, f.mode)
+		if err := context.Cause(ctx); err != nil {
+			return err
 		}
-		if err == nil {
-			continue
+		if err := w.create(filepath.Join(dir, f.path), f.data, f.mode); err != nil {
+			return err
 		}
-		if left := w.undo(); left != nil {
-			return fmt.Errorf("%w, and not all new files could be removed: %w", err, left)
-		}
-		return fmt.Errorf("%w: nothing was written", err)
 	}
 	return nil
 }
 
-// A writer remembers the paths that it has created.
-type writer struct{ created []string }
+func (w *writer) created(path string) {
+	w.undos = append(w.undos, func() error { return os.Remove(path) })
+}
 
 func (w *writer) create(path string, data []byte, mode fs.FileMode) error {
 	if err := w.makeDir(filepath.Dir(path)); err != nil {
@@ -53,7 +76,7 @@ func (w *writer) create(path string, data []byte, mode fs.FileMode) error {
 	if err != nil {
 		return err
 	}
-	w.created = append(w.created, path)
+	w.created(path)
 	_, err = f.Write(data)
 	return errors.Join(err, f.Chmod(mode), f.Sync(), f.Close()) // Chmod undoes the umask
 }
@@ -68,13 +91,13 @@ func (w *writer) makeDir(path string) error {
 	if err := os.Mkdir(path, dirMode); err != nil {
 		return err
 	}
-	w.created = append(w.created, path)
+	w.created(path)
 	return os.Chmod(path, dirMode)
 }
 
 func (w *writer) undo() (err error) {
-	for _, path := range slices.Backward(w.created) {
-		err = errors.Join(err, os.Remove(path))
+	for _, undo := range slices.Backward(w.undos) {
+		err = errors.Join(err, undo())
 	}
 	return err
 }
