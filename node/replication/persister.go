@@ -210,6 +210,7 @@ func (p *persister) mergeStashed(partition *datadir.Partition, stashed []bucket.
 		return
 	}
 	merged := bucket.New(bucket.Config{MaxKeys: math.MaxInt, Clock: p.buckets.Clock(), Passive: true})
+	merged.FollowErasures(p.accountant.quotas.book.Erasure)
 	merged.Join(0, append(partition.Buckets, stashed...))
 	partition.Buckets, _ = merged.Export(0, -1, math.MaxInt, partition.Buckets[:0])
 }

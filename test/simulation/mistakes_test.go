@@ -100,7 +100,7 @@ func (c *cluster) runMistakes() {
 	defer c.close()
 	o := c.newOperator(c.seed%2 == 0, 3*time.Second+c.upTo(30*time.Second))
 	for range 3 {
-		pick(c.rand, []func(){o.makeMistake, o.makeMistake, o.makeMistake, o.makeMistake, o.editHarmlessly, o.discard})()
+		pick(c.rand, []func(){o.makeMistake, o.makeMistake, o.makeMistake, o.makeMistake, o.editHarmlessly, o.discard, o.discard, o.closeProduct})()
 		o.review()
 	}
 }
@@ -349,10 +349,31 @@ func (o *operator) discard() {
 	o.change(func() {
 		t := o.intended
 		otherPeriod := map[string]string{"day": "month", "month": "day"}[t.period]
-		o.intended = pick(o.rand, []tariff{t.withPeriod(otherPeriod), t.withSecret(!t.secret), t.withKeep(t.keep - 25*time.Hour)})
-		o.wantAccepted(o.byDiscard(o.intended.definition()))
+		o.intended = pick(o.rand, []tariff{t.withPeriod(otherPeriod), t.withSecret(!t.secret), t.withKeep(t.keep - 25*time.Hour), t})
+		if o.intended == t {
+			o.wantAccepted(o.byDiscard(""))
+			o.play(o.upTo(time.Second))
+			o.wantAccepted(o.byCommand(t.definition()))
+		} else {
+			o.wantAccepted(o.byDiscard(o.intended.definition()))
+		}
+		if o.intended.keep != t.keep {
+			return // that erases nothing
+		}
 		for s := range o.allSales {
 			s.writtenOff = true
+			s.erased = !s.mayBeOwed() // one that arrives later was in no export
 		}
 	})
+}
+
+// closeProduct sets the quota to 0, and opens it again after an audit.
+func (o *operator) closeProduct() {
+	for _, amount := range []int{0, o.intended.amount} {
+		o.change(func() {
+			o.intended.amount = amount
+			o.wantAccepted(o.byCommand(o.intended.definition()))
+		})
+		o.auditReportsOf(o.anyNode())
+	}
 }

@@ -38,6 +38,7 @@ type sale struct {
 	exposed    bool // a mistake or the end of a node may have cost it, but only within an open gap
 	nearCrash  bool
 	writtenOff bool // by a discard or an acceptance
+	erased     bool // by a discard, so that no report may have it
 }
 
 // mayBeOwed reports whether the sale may have yet to reach the disk of an owner.
@@ -82,8 +83,8 @@ func (o *operator) sell(p *process, key string) {
 		o.expose(slices.Collect(o.allSales)...) // once a definition is in use, idle buckets may adopt it too
 	case p.machine == o.stranger:
 		o.expose(s)
-	case !s.allowed:
-		o.failf("a check within the quota is not allowed")
+	case s.allowed != (o.intended.amount > 0):
+		o.failf("a check of a quota of %d is allowed %t", o.intended.amount, s.allowed)
 	}
 }
 
@@ -198,6 +199,9 @@ func (o *operator) auditSale(s *sale, r *salesReport) {
 	began, ended := periodAt(s.at) == r.periodsOn, periodAt(latest) == r.periodsOn
 	isKnown := s.origin.machine != o.stranger
 	least, most := count(s.allowed && began && ended && isKnown), count(s.allowed && (began || ended))
+	if s.erased && got > 0 {
+		o.failf("%s #%d was discarded, but counts in %s", s.key, s.digit, r.name)
+	}
 	if least <= got && got <= most {
 		return
 	}

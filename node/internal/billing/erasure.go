@@ -42,23 +42,27 @@ func (h *History) isRetired(kind string) bool {
 // lostBy returns the kinds of periods whose usage is erased if an operator discards it in favor of the next definition. There are none
 // if that continues some billed usage, if only for a shorter time.
 func (h *History) lostBy(next limits.Billing, now int64) (kinds []string) {
+	isBilled := func(e *era) bool { return e.isBilled(now) }
+	if !h.has(isBilled) || h.has(func(e *era) bool { return isBilled(e) && e.sharesBuckets(next) }) {
+		return nil
+	}
 	for _, e := range h.Eras {
-		kind := e.billing.Quota.Kind()
-		switch {
-		case !e.isBilled(now):
-		case kind == next.Quota.Kind() && !conflictOf(e.billing, next).movesUsage():
-			return nil
-		default:
-			kinds = append(kinds, kind)
+		if e.billing.Quota.IsQuota() { // an idle bucket may still have the periods of any earlier definition
+			kinds = append(kinds, e.billing.Quota.Kind())
 		}
 	}
 	return kinds
 }
 
+// sharesBuckets reports whether another definition counts in the same buckets and periods.
+func (e *era) sharesBuckets(other limits.Billing) bool {
+	return e.billing.Quota.Kind() == other.Quota.Kind() && !conflictOf(e.billing, other).movesUsage()
+}
+
 // erasureGaps returns the gap of a limit that has returned to a definition whose usage was erased. No other era shows that loss.
 func (h *History) erasureGaps(w *watch) []usage.Interval {
-	x, own := h.Erasures[w.billing.Quota.Kind()], h.find(w.billing)
-	if own == nil || own.First >= x.At {
+	x := h.Erasures[w.billing.Quota.Kind()]
+	if !h.has(func(e *era) bool { return e.First < x.At && e.sharesBuckets(w.billing) }) {
 		return nil
 	}
 	return []usage.Interval{{Reason: usage.NotKept, To: x.until(), Accepted: usage.Acceptance{At: x.At, By: x.By, Reason: discardFlag}}}
