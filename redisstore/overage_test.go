@@ -135,15 +135,15 @@ func TestOverage(t *testing.T) {
 	}
 }
 
-// A key returns from a plan to the limit's own quota, which it has exceeded. A denial leaves the plan, but a charge counts.
-func TestChargeWithoutPlanIsOverage(t *testing.T) {
+// Neither a denial nor a charge without a plan takes the plan from a row. The row of the next period begins without one.
+func TestChargeWithoutPlan(t *testing.T) {
 	const keep = 40 * day
 	s, clock := newStoreWithClock(t, redistest.Start(t))
 	for name, quota := range map[string]int64{"a larger plan": 6000, "an unlimited plan": unlimited} {
 		for period, c := range map[string]struct {
 			at      time.Time
 			overage int64
-		}{"the same period": {date(1, 3), 1200}, "the next period": {date(2, 3), 200}} {
+		}{"the same period": {date(1, 3), 0}, "the next period": {date(2, 3), 200}} {
 			t.Run(name+"/"+period, func(t *testing.T) {
 				visitAt := func(sale sale, plans bool, at time.Time) visit {
 					return visit{at: at, take: sale.take(t, t.Name(), bucket.Billing{Keep: keep}, plans, at), keep: keep, listed: true}
@@ -157,8 +157,8 @@ func TestChargeWithoutPlanIsOverage(t *testing.T) {
 					if rows := got[1].current; len(rows) != 1 || rows[0].Plan == "" {
 						t.Errorf("%s: after the denial the report has %+v, expected the plan", store, rows)
 					}
-					if rows := got[2].current; overageOf(rows) != c.overage || rows[0].Plan != "" {
-						t.Errorf("%s: the report has %+v, expected no plan and an overage of %d", store, rows, c.overage)
+					if rows := got[2].current; overageOf(rows) != c.overage || (rows[0].Plan != "") != (period == "the same period") {
+						t.Errorf("%s: the report has %+v, expected an overage of %d", store, rows, c.overage)
 					}
 				}
 			})

@@ -73,7 +73,9 @@ func newKeyChange(change members.KeyChange, use, short string) *cobra.Command {
 		if err := show(c, p.format, resp.JSON, keyringTable(list)); err != nil {
 			return err
 		}
-		if isGenerated {
+		if change == members.RemoveKey {
+			_, err = fmt.Fprintln(c.ErrOrStderr(), "Run tokenring doctor: it fails if a node needs the key in its --gossip-keys file.")
+		} else if isGenerated {
 			_, err = fmt.Fprintf(c.ErrOrStderr(), "Keep this key. Nodes without --data, and new ones, need it on the first line of\n--gossip-keys once it is in use:\n%s\n", args[0])
 		}
 		return err

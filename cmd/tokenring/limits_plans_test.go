@@ -17,7 +17,7 @@ const paidLimits = `limits:
   - name: saas
     quota: 1000/month
     anchor_day: 1
-    keep_usage: 7d
+    keep_usage: 32d
     plan_from: header:X-Plan
     plans: {pro: {quota: 100000/month}, staff: {unlimited: true}, closed: {burst: 0}}
     overrides:
@@ -39,7 +39,7 @@ func limitsAt(t *testing.T, addr, args string) (code int, printed string) {
 
 // Each command changes one entry, and in it only what it prints.
 func TestEditsOfPlansAndExpiry(t *testing.T) {
-	const billing = "plan_from: header:X-Plan, anchor_day: 1, keep_usage: 7d"
+	const billing = "plan_from: header:X-Plan, anchor_day: 1, keep_usage: 32d"
 	for _, c := range []struct{ args, want string }{
 		{"set saas --plan pro --quota 200k/month", "saas plan pro: quota 200000/month (before: quota 100000/month)"},
 		{"set saas --plan team --quota 5000/month", "saas plan team: quota 5000/month (new)"},
@@ -58,7 +58,7 @@ func TestEditsOfPlansAndExpiry(t *testing.T) {
 			"\n3 plans and 4 overrides … tokenring limits get saas"},
 		{"set saas --unset keep-usage,plan_from", "saas: quota 1000/month, anchor_day: 1\n  before: quota 1000/month, " + billing +
 			"\nwarning: keep_usage: …"},
-		{"set new --quota 5/month --anchor-day 31 --keep-usage 2d", "new: quota 5/month, anchor_day: 31, keep_usage: 2d (new)"},
+		{"set new --quota 5/month --anchor-day 31 --keep-usage 33d", "new: quota 5/month, anchor_day: 31, keep_usage: 33d (new)"},
 
 		{"set saas --key k --plan pro --anchor-day 17 --expires 2099-01-01", "saas for k: plan pro, anchor_day: 17, expires: 2099-01-01T00:00:00Z (new)"},
 		{"set saas --key k --anchor-day 3", "saas for k: as the limit, anchor_day: 3 (new)"},
@@ -181,12 +181,12 @@ fast     10/s                 10          0  file
   plan 1: 20/s, burst 70
   plan pro: 100/s, burst 100
 saas     quota 1000/month      -          4  file
-  plan_from: header:X-Plan, anchor_day: 1, keep_usage: 7d
+  plan_from: header:X-Plan, anchor_day: 1, keep_usage: 32d
   plan closed: burst 0, which denies everything
   plan pro: quota 100000/month
   plan staff: unlimited
 `,
-		"get saas": `saas: quota 1000/month, plan_from: header:X-Plan, anchor_day: 1, keep_usage: 7d
+		"get saas": `saas: quota 1000/month, plan_from: header:X-Plan, anchor_day: 1, keep_usage: 32d
 source: file
 
 PLAN    RULE                BURST  OVERRIDES

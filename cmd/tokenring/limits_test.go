@@ -136,7 +136,8 @@ func TestLimitsGet(t *testing.T) {
 	get := func(args ...string) string {
 		t.Helper()
 		code, out, errs := runAt(t, addr, "--admin", append([]string{"limits", "get"}, args...)...)
-		if code != 0 || errs != "" {
+		listsPlain := len(args) == 0 // the only limit that differs from the file
+		if code != 0 || (errs != "") != listsPlain || strings.Contains(errs, "plain") != listsPlain {
 			t.Errorf("%q: exit code %d, errors %q", args, code, errs)
 		}
 		return regexp.MustCompile(`\d+s ago`).ReplaceAllString(out, "Ns ago")

@@ -334,7 +334,7 @@ func (r *Registry) editsToApply(wanted, current *Set, prune bool) (entries []Ent
 			entries = append(entries, *is)
 		}
 	}
-	r.markApplied(entries)
+	markApplied(entries)
 	if prune {
 		entries = slices.Concat(entries, deletionsOfMissing(r.prunable(current), wanted, current), unwantedDormant(current, wanted))
 	}

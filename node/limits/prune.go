@@ -3,8 +3,6 @@ package limits
 import (
 	"fmt"
 	"iter"
-
-	"github.com/tokenring/tokenring/node/protocol"
 )
 
 // With RegistryConfig.ProtectUsage, a prune keeps the plans that commands have assigned. No file has ever had them, so their absence
@@ -17,7 +15,7 @@ func (t *Terms) assignsPlan() bool {
 }
 
 func (e *Entry) isPlanOfCommand() bool {
-	return e.Origin == FromCommand && !e.Applied && e.assignsPlan()
+	return e.Origin == FromCommand && e.Displaced != appliedMark && e.assignsPlan()
 }
 
 // prunable yields the entries that a prune deletes if its file lacks them.
@@ -32,13 +30,15 @@ func (r *Registry) prunable(current *Set) iter.Seq[*Entry] {
 	}
 }
 
-// markApplied marks the plan assignments among the edits of a file. An older node would drop the mark, and spread its copy.
-func (r *Registry) markApplied(edits []Entry) {
-	if len(r.config.Older(protocol.ProductChanges)) > 0 {
-		return
-	}
+// appliedMark is the Entry.Displaced of a plan assignment that Apply has taken from a file, and that a later file may therefore prune.
+// Older nodes pass that field on, whereas they would drop a new one.
+const appliedMark = "applied"
+
+func markApplied(edits []Entry) {
 	for i := range edits {
-		edits[i].Applied = edits[i].inherits() && edits[i].assignsPlan()
+		if edits[i].assignsPlan() {
+			edits[i].Displaced = appliedMark
+		}
 	}
 }
 

@@ -407,7 +407,7 @@ func (r *Registry) warnOfFileEdits(before *Set, entries []Entry) {
 	var displacing []Entry
 	for _, e := range entries {
 		old := before.lastWritten(e.ID)
-		causedByFile := e.Origin == FromFile || e.Displaced != ""
+		causedByFile := e.Origin == FromFile || (e.Displaced != "" && e.Displaced != appliedMark)
 		modifies := !e.Deleted && old != nil && !old.Deleted
 		if !causedByFile || !modifies {
 			continue

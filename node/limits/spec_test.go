@@ -67,7 +67,7 @@ func TestQuotasAndPlacesThatCannotBe(t *testing.T) {
 	for fields, field := range map[string]string{
 		"quota: 5":                                       "quota",
 		"quota: [5]":                                     "quota",
-		"quota: 0/day":                                   "quota",
+		"quota: -1/day":                                  "quota",
 		"quota: 5/fortnight":                             "quota",
 		"quota: -5/day":                                  "quota",
 		"quota: 5/1us":                                   "quota",

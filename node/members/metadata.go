@@ -19,11 +19,12 @@ const (
 
 // releases has the release that introduced each version of the peer protocol, as in the table of docs/upgrading.md.
 var releases = map[int]string{
-	protocol.Rates:      "v0.1.0",
-	protocol.Quotas:     "v0.2.0",
-	protocol.Windows:    "v0.3.0",
-	protocol.Layers:     "v0.4.0",
-	protocol.Colocation: "v0.5.0",
+	protocol.Rates:          "v0.1.0",
+	protocol.Quotas:         "v0.2.0",
+	protocol.Windows:        "v0.3.0",
+	protocol.Layers:         "v0.4.0",
+	protocol.Colocation:     "v0.5.0",
+	protocol.ProductChanges: "v0.7.0",
 }
 
 // releaseOf names the first release with a version of the peer protocol, since operators know releases and not protocols.

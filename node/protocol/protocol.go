@@ -105,6 +105,6 @@ const (
 
 // Version 8.
 const (
-	// ProductChanges adds quotas of 0, the erasure of discarded usage, and the mark of plans that a limits file has assigned.
+	// ProductChanges adds quotas of 0, and the erasure of discarded usage.
 	ProductChanges = v8
 )

@@ -134,11 +134,10 @@ func TestRefusedEditNamesItsField(t *testing.T) {
 }
 
 func TestNodesThatDifferInProtection(t *testing.T) {
-	var a adviser
-	a.addFindings(checkup.OfSetups(checkup.Setups{
+	found := checkup.OfSetups(checkup.Setups{
 		{Node: "a", Reply: checkup.Setup{ProtectUsage: new(true)}}, {Node: "b", Reply: checkup.Setup{ProtectUsage: new(false)}},
-	}, false))
-	result := check{name: checkup.Protection}.evaluate(a, nil)
+	}, false)
+	result := evaluate(checkup.Check{Name: checkup.Protection}, found, nil)
 	if result.Status != statusFailed || !strings.Contains(fmt.Sprint(result), "set on a, but not on b") {
 		t.Errorf("%+v", result)
 	}

@@ -3,7 +3,6 @@ package billing
 import (
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/tokenring/tokenring/node/limits"
 	"github.com/tokenring/tokenring/node/usage"
@@ -26,9 +25,11 @@ func (b *Book) addSource(name string, in *era) {
 		b.markChanged(name)
 		return
 	}
-	before := h.Sources[at].rounded(time.Minute)
-	h.Sources[at].merge(in)
-	if h.Sources[at].rounded(time.Minute) != before {
+	e := h.Sources[at]
+	before := *e
+	e.merge(in)
+	// The times of steady checks travel with those of their era.
+	if e.Accepted != before.Accepted || e.Adopted != before.Adopted || e.isCovered() != before.isCovered() {
 		b.markChanged(name)
 	}
 }

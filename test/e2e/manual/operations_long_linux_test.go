@@ -39,9 +39,11 @@ reinstall() { # host: puts an empty machine at its address
 	ip link set port${1##*.} up
 }
 accept_gaps() {
-	eval "$list_gaps || :" | tee listed
-	gaps=$(grep -oE '^[0-9a-f]{10}' listed)
-	for gap in $gaps; do eval "${accept/3f9c01a7be/$gap}"; done
+	gaps=$(step 4 | grep -oE '^[0-9a-f]{10}')
+	for gap in $gaps; do ssh 10.0.0.1 tokenring gaps accept $gap --reason replaced; done
+}
+step() { # number: runs the commands of a step that init has printed
+	eval "$(awk -v step="$1." '/^[0-9]\. / {on = $1 == step} on && /^  /' printed)"
 }
 eventually ssh 10.0.0.1 tokenring doctor
 bill 10.0.0.1
@@ -55,7 +57,7 @@ func runProcedure(t *testing.T, script string) {
 	runOnHosts(t, append(section(t, productionPage, "Start the nodes"), procedure))
 }
 
-const operationsPage = "docs/operations.md"
+const hostsPage, dataPage = "docs/hosts.md", "docs/backup.md"
 
 // replaceHost first adds a token that init does not know of, which the new node must accept.
 const replaceHost = `
@@ -63,34 +65,29 @@ later=0123456789abcdef0123456789abcdef
 at_once "echo '  - {name: later, token: $later, may: [key]}' >>/etc/tokenring/tokens.yaml"
 eventually ssh 10.0.0.1 tokenring doctor
 
-eval "${name/10.0.0.4/$address}"
+old=10.0.0.3 new=$address
+eval "${replace/10.0.0.4/$new}" >printed
 if $is_dead; then
 	lose_power $old
 	eventually has_members 2
 else
-	eval "$stop"
-	eval "$erase"
+	step 1
 	is_erased $old
 fi
 bill 10.0.0.2
 if [[ $new == "$old" ]]; then reinstall $old; fi
-eval "$generate"
-eval "$fetch"
-eval "$start"
+step 2
+scp -r tokenring_*.deb $new:
+ssh $new apt install ./tokenring_*.deb
+step 3
 bill $new
-if [[ $new != "$old" ]]; then eval "$update"; fi
 if $is_dead; then accept_gaps; fi
-eval "$check"
+for number in 5 6 7; do step $number; done
 
 has_members 3
 has_settings 10.0.0.1 10.0.0.2 $address
 [[ $(status -H "Authorization: Bearer $later" "https://$new:8080/v1/check?key=acme") == 200 ]]
 `
-
-func replacementSteps(t *testing.T) string {
-	t.Helper()
-	return variables(t, operationsPage, "Replace a host", "name", "stop", "erase", "generate", "fetch", "start", "update", "list_gaps", "accept", "check")
-}
 
 func TestHostIsReplaced(t *testing.T) {
 	t.Parallel()
@@ -105,7 +102,7 @@ func TestHostIsReplaced(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			runProcedure(t, replacementSteps(t)+fmt.Sprintf("address=%s is_dead=%t", c.address, c.isDead)+replaceHost)
+			runProcedure(t, variables(t, hostsPage, "Replace a host", "replace")+fmt.Sprintf("address=%s is_dead=%t", c.address, c.isDead)+replaceHost)
 		})
 	}
 }
@@ -114,7 +111,7 @@ func TestHostIsReplaced(t *testing.T) {
 const retireHost = `
 scp -r tokenring_*.deb 10.0.0.4:
 ssh 10.0.0.4 apt install ./tokenring_*.deb
-tokenring init --cluster shop-eu --out shop-eu 10.0.0.4 >printed
+eval "$add" >printed
 eval "$(grep '^  ' printed)"
 for host in 10.0.0.{1,2,3}; do
 	grep -E '^(join|min-nodes):' printed |
@@ -123,13 +120,11 @@ for host in 10.0.0.{1,2,3}; do
 done
 bill 10.0.0.4
 
-eval "$name"
-eval "$update"
+eval "$retire" >printed
+step 2
 bill 10.0.0.2
-eval "$stop"
-eval "$erase"
-eval "$forget"
-eval "$check"
+step 3
+step 4
 
 is_erased 10.0.0.4
 has_members 3
@@ -138,7 +133,7 @@ has_settings 10.0.0.{1,2,3}
 
 func TestHostIsRetired(t *testing.T) {
 	t.Parallel()
-	runProcedure(t, variables(t, operationsPage, "Retire a host", "name", "update", "stop", "erase", "forget", "check")+retireHost)
+	runProcedure(t, variables(t, hostsPage, "Add a host", "add")+variables(t, hostsPage, "Retire a host", "retire")+retireHost)
 }
 
 const returnDirectories = `
@@ -156,7 +151,7 @@ ssh 10.0.0.2 "set -e; $check"
 
 func TestLostDirectoriesAreReturned(t *testing.T) {
 	t.Parallel()
-	runProcedure(t, variables(t, operationsPage, "Return lost directories", "stop", "put_back", "start", "check")+returnDirectories)
+	runProcedure(t, variables(t, dataPage, "Return lost directories", "stop", "put_back", "start", "check")+returnDirectories)
 }
 
 const replaceCAs = `
@@ -180,4 +175,24 @@ done
 func TestCAsAreReplaced(t *testing.T) {
 	t.Parallel()
 	runProcedure(t, variables(t, "docs/security.md", "Replace the CAs", "generate", "distribute", "issue", "distrust")+replaceCAs)
+}
+
+// No key file is edited. One node restarts alone, and then all do. A backup must not have the keys.
+const rotateKeys = `
+old=$(ssh 10.0.0.1 tokenring keyring list | awk 'NR == 2 {print $1}')
+new=$(ssh 10.0.0.1 tokenring keyring install | awk 'NR == 3 {print $1}')
+ssh 10.0.0.1 "tokenring keyring use $new && tokenring keyring remove $old"
+eventually ssh 10.0.0.3 "! tokenring keyring list | grep $old"
+ssh 10.0.0.3 systemctl restart tokenring
+eventually has_members 3
+at_once 'systemctl stop tokenring'
+at_once 'systemctl start tokenring'
+eventually ssh 10.0.0.1 tokenring doctor
+[[ $(ssh 10.0.0.2 tokenring keyring list | awk 'NR > 1 {print $1}') == "$new" ]]
+[[ $(ssh 10.0.0.1 tokenring backup /var/lib/tokenring | tar -t) != *keyring* ]]
+`
+
+func TestRotatedKeysSurviveRestarts(t *testing.T) {
+	t.Parallel()
+	runProcedure(t, rotateKeys)
 }

@@ -17,6 +17,11 @@ printed() { eval "$(tokenring init --cluster shop-eu --out shop-eu "$@" | grep '
 has_members() { [[ $(tokenring members | grep -cw active) == "$1" ]]; }
 
 has_members 3
+commands='tokenring health && tokenring check default probe && for protocol in http grpc client; do
+	tokenring bench --protocol $protocol --callers 1 --keys 5 --warmup 0s --duration 100ms || exit; done'
+(eval "$commands")
+ssh 10.0.0.2 "unset TOKENRING_ADMIN TOKENRING_CA TOKENRING_TOKEN; $commands"
+[[ $(status -H "Authorization: Bearer $TOKENRING_TOKEN" https://10.0.0.2:8082/v1/access) == 403 ]]
 for host in 10.0.0.{1,2,3}; do
 	ssh $host 'tokenring health && tokenring doctor && tokenring validate /etc/tokenring/config.yaml'
 	ssh $host 'test -f /var/lib/tokenring/lock && test ! -e /etc/tokenring/data'
@@ -26,8 +31,8 @@ done
 [[ $(status 'https://10.0.0.2:8080/v1/check?limit=api') == 401 ]]
 [[ $(status https://10.0.0.2:8082/v1/usage/api) == 401 ]]
 [[ $(status -H "Authorization: Bearer $(<shop-eu/callers/token)" https://10.0.0.2:8082/v1/usage/api) == 403 ]]
-[[ $(status -H "Authorization: Bearer $TOKENRING_TOKEN" 'https://10.0.0.2:8080/v1/check?limit=api&key=acme') == 403 ]]
-[[ $(status -H "Authorization: Bearer $TOKENRING_TOKEN" -X DELETE https://10.0.0.2:8082/v1/limits/api) == 403 ]]
+[[ $(status -H "Authorization: Bearer $(<shop-eu/operator/token)" 'https://10.0.0.2:8080/v1/check?limit=api&key=acme') == 403 ]]
+[[ $(status -H "Authorization: Bearer $(<shop-eu/operator/token)" -X DELETE https://10.0.0.2:8082/v1/limits/api) == 403 ]]
 
 scp -r tokenring_*.deb 10.0.0.4:
 ssh 10.0.0.4 sudo apt install ./tokenring_*.deb

@@ -27,7 +27,7 @@ func TestModesIgnoreUmask(t *testing.T) {
 				continue
 			case info.IsDir():
 				want = 0o700
-			case filepath.Ext(path) == ".key", slices.Contains([]string{"gossip.keys", "tokens.yaml", "token"}, info.Name()):
+			case filepath.Ext(path) == ".key", slices.Contains([]string{"gossip.keys", "tokens.yaml", "token", "admin-token"}, info.Name()):
 				want = 0o600
 			}
 			if info.Mode().Perm() != want {
