@@ -197,7 +197,7 @@ func TestLaterCLIsDropNoFields(t *testing.T) {
 		{"/a", `{"quota":"6/day"}`, knowing("quota,notify_at,max_pause"), "colocate_with"},
 		{"/a", `{"quota":"6/day"}`, knowing("quota,notify_at,max_pause,colocate_with"), ""},
 		{"/a/overrides?key=k", `{"quota":"6/day"}`, v3, ""},
-		{"", "limits: [{name: a, quota: 6/day}]", v3, `max_pause, colocate_with, notify_at in limit \"a\"`},
+		{"", "limits: [{name: a, quota: 6/day}]", v3, `max_pause, colocate_with in limit \"a\"`},
 		{"", "limits: [{name: b, quota: 6/day}]", v3, ""},
 		{"", "limits: [{name: a, quota: 6/day}]", knowing("quota,notify_at,max_pause,colocate_with"), ""},
 	} {
