@@ -52,7 +52,7 @@ image: ## Builds the container image tokenring:VERSION
 
 .PHONY: run
 run: build ## Builds the binary and starts three local nodes; Ctrl-C stops them
-	@exec bin/tokenring cluster --nodes 3 $(ARGS)
+	@exec bin/tokenring cluster --nodes 3 --log-level $${TOKENRING_LOG_LEVEL:-warn} $(ARGS)
 
 .PHONY: example
 example: build ## Starts the example application, with plans, a login and invoices, on three local nodes; Ctrl-C stops it
@@ -162,7 +162,7 @@ upgrade: test-downloads ## Tests rolling upgrades and rollbacks of each release 
 
 .PHONY: reference
 reference: ## Generates docs/reference and docs/limits.schema.json from the code
-	GENERATE=1 go test -count=1 -run '^TestGenerated' ./cmd/tokenring/...
+	GENERATE=1 go test -count=1 -p 1 -run '^TestGenerated' ./cmd/tokenring/... ./transport/internal/checkup ./node/usage
 
 .PHONY: names
 names: ## Adds new flags, fields, routes and metrics to the lists of names that releases keep

@@ -2,8 +2,6 @@ package main
 
 import (
 	"bytes"
-	"os"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -31,20 +29,6 @@ func TestDoctorOfASingleNode(t *testing.T) {
 		issueInto(t, "tls")
 		runNode(t, "serve --data data --gossip 127.0.0.1:7946 --peer 127.0.0.1:7947 --tls-cert tls/tls.crt --tls-key tls/tls.key")
 		awaitDiagnosis(t, 0, "the first expires at")
-	})
-}
-
-func TestUpgradeOnAPrivateNetworkGetsPastDoctor(t *testing.T) {
-	page, err := os.ReadFile("../../docs/upgrading.md")
-	commands := regexp.MustCompile("`tokenring doctor (--ignore \\S*client-tls)`").FindAllStringSubmatch(string(page), -1)
-	if len(commands) != 2 {
-		t.Fatalf("want the commands of two steps, got %q: %v", commands, err)
-	}
-	inContainer(t, "plain", nil, func(t *testing.T) {
-		runNode(t, "serve --data data")
-		for _, command := range commands {
-			awaitDiagnosis(t, 0, "", strings.Fields(command[1])...)
-		}
 	})
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/tokenring/tokenring/transport/loadgen"
 )
 
-// saasLimits are those of the SaaS recipe in docs/recipes.md. The rate comes last, so that colocateRate can be appended.
+// saasLimits are those of docs/billing.md. The rate comes last, so that colocateRate can be appended.
 const (
 	saasLimits = `limits:
   - name: monthly

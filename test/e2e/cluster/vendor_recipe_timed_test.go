@@ -13,7 +13,7 @@ import (
 
 // vendorRecipe returns the recipe's code blocks.
 func vendorRecipe(t *testing.T) (blocks []string) {
-	for _, b := range pages.Blocks(t, repo.Path("docs/recipes.md")) {
+	for _, b := range pages.Blocks(t, repo.Path("docs/vendors.md")) {
 		if b.Heading == "Workers under a vendor's two limits" {
 			blocks = append(blocks, b.Text)
 		}

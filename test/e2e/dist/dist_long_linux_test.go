@@ -58,7 +58,7 @@ func TestSameBytes(t *testing.T) {
 func TestGoClientIsAdded(t *testing.T) {
 	dir, top := t.TempDir(), sourceTree(t)
 	must(t, os.CopyFS(dir, os.DirFS(filepath.Join(top, "docs/recipes/orders"))))
-	run(t, "sh", "-ec", `cd "$0"; CLONE=$1; go mod init example.com/worker`+"\n"+manual.Command(t, filepath.Join(top, "docs/install.md"), "go mod")+"go build", dir, top)
+	run(t, "sh", "-ec", `cd "$0"; CLONE=$1; go mod init example.com/worker`+"\n"+manual.Command(t, filepath.Join(top, "docs/go.md"), "go mod")+"go build", dir, top)
 }
 
 // TestInstallPage runs the manual's commands that build and unpack the binary, each section in a new shell.

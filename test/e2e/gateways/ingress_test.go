@@ -100,7 +100,7 @@ func startIngress(t *testing.T, path, node string) *gateway {
 }
 
 func TestIngressNginx(t *testing.T) {
-	g, c := startIngress(t, "gateways.md", startNodes(t)[0]), newClient(t, "127.0.23.1")
+	g, c := startIngress(t, "ingress-nginx.md", startNodes(t)[0]), newClient(t, "127.0.23.1")
 	if got := newClient(t, "127.0.23.2").get(g.url("/")); got.Status != http.StatusForbidden {
 		t.Errorf("an address that the Ingress refuses got %d", got.Status)
 	}

@@ -133,7 +133,7 @@ func TestClientsCannotChooseTheirPlan(t *testing.T) {
 		wantNoChoice(t, g, "GET /v1/authorize/default")
 		wantPlanOf(t, g, "GET /v1/authorize/default", "key-of-compose")
 	})
-	t.Run("ingress-nginx", func(t *testing.T) { wantNoChoice(t, startIngress(t, "gateways.md", node.HTTP), "GET /") })
+	t.Run("ingress-nginx", func(t *testing.T) { wantNoChoice(t, startIngress(t, "ingress-nginx.md", node.HTTP), "GET /") })
 }
 
 // CI runs neither Traefik nor Envoy. Both forward only the headers that their examples list.

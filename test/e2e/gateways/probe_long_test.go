@@ -218,10 +218,10 @@ proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for; proxy_pass http://`
 }
 
 func (c setup) startService(t *testing.T, p packages.Project, program, limit string) string {
-	text, options := flaskSite+inlineCode(t, guide, "limiter.limit_all"), `], timeout=60, token=%q or None`
+	text, options := flaskSite+inlineCode(t, "python.md", "limiter.limit_all"), `], timeout=60, token=%q or None`
 	file, command := limit+".py", "python3 -m flask --app "+limit+" run --port "
 	if program == "express" {
-		text, options = fmt.Sprintf(expressSite, inlineCode(t, guide, "app.use(")), `], timeout: 60000, token: %q || undefined`
+		text, options = fmt.Sprintf(expressSite, inlineCode(t, "nodejs.md", "app.use(")), `], timeout: 60000, token: %q || undefined`
 		file, command = limit+".cjs", "node "+limit+".cjs "
 	}
 	for from, to := range siteEdits[c.edit][program] {
@@ -322,18 +322,19 @@ func TestProbesOfTheManual(t *testing.T) {
 	for _, s := range servers {
 		sites = append(sites, s.start(t, slices.Repeat([]string{term.node.HTTP}, 3), s.patient))
 	}
-	ingress := []*gateway{startIngress(t, "gateways.md", term.node.HTTP)}
+	ingress := []*gateway{startIngress(t, "ingress-nginx.md", term.node.HTTP)}
 	pages, err := filepath.Glob(repo.Path("docs/*.md"))
 	if err != nil || len(pages) == 0 {
 		t.Fatalf("find the manual: %v", err)
 	}
 	for _, page := range pages {
 		for _, b := range manual.Blocks(t, page) {
-			if !strings.HasPrefix(b.Text, "tokenring probe") || filepath.Base(page) == guide {
+			hasOwnService := slices.Contains(slices.Concat(languageGuides, taskGuides), filepath.Base(page))
+			if !strings.HasPrefix(b.Text, "tokenring probe") || hasOwnService {
 				continue
 			}
 			t.Run(filepath.Base(page)+"/"+b.Heading, func(t *testing.T) {
-				for _, g := range map[bool][]*gateway{false: sites, true: ingress}[b.Heading == "ingress-nginx"] {
+				for _, g := range map[bool][]*gateway{false: sites, true: ingress}[filepath.Base(page) == "ingress-nginx.md"] {
 					term.run(t, "tokenring key reset default 127.0.0.1\n"+aimedAt(t, b.Text, g.addr))
 				}
 			})

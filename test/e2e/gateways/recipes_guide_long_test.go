@@ -60,9 +60,9 @@ func TestGuideLimitsAllRoutes(t *testing.T) {
 	packages.NeedExpress(t)
 	term := projectTerminal(t, packages.Linked(t, t.TempDir(), frameworks...), guideLimits)
 	term.run(t, "mkdir static; touch static/a.css")
-	page := pageBlocks(t, guide)
+	page := pageBlocks(t, languageGuides...)
 	choose, both := page[skipping][0], []string{"/static/a.css", "/health"}
-	setup := func(start string) string { return inlineCode(t, guide, start) + "\n" }
+	setup := func(start string) string { return inlineCode(t, "python.md", start) + "\n" }
 	choosing := func(start, end string) string { return choose + replaced(t, setup(start), end, ", choose=choose)") }
 	const wsgi, asgi = "python3 -m uvicorn --interface wsgi shop:application --port ", "python3 -m uvicorn shop:app --port "
 	const node, routes = "node shop.cjs ", "app.include_router(router)"
@@ -77,7 +77,7 @@ func TestGuideLimitsAllRoutes(t *testing.T) {
 		{"ASGI", asgi, fastAPISite + choosing("app.add_middleware", ")") + routes, both},
 		{"FastAPI", asgi, fastAPISite + setup("app = FastAPI") + routes, nil},
 		{"FastAPI that skips", asgi, fastAPISite + page[skipping][1], both},
-		{"Express", node, fmt.Sprintf(expressSite, setup("app.use(")), nil},
+		{"Express", node, fmt.Sprintf(expressSite, inlineCode(t, "nodejs.md", "app.use(")), nil},
 		{"Express that skips", node, fmt.Sprintf(expressSite, page[skipping][2]), both},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -86,14 +86,14 @@ func TestGuideLimitsAllRoutes(t *testing.T) {
 			wantLimited(t, fmt.Sprint("127.0.45.", i+1), addr, c.exempt...)
 		})
 	}
-	term.saveProgram(t, "shop.cjs", fmt.Sprintf(expressSite, page["Slots"][0])+`server.on("listening", () => process.kill(process.pid));`)
+	term.saveProgram(t, "shop.cjs", fmt.Sprintf(expressSite, page["Shut down"][0])+`server.on("listening", () => process.kill(process.pid));`)
 	term.run(t, node+"0") // fails if the signal kills it
 }
 
 func TestGuideProbesARoute(t *testing.T) {
 	packages.NeedExpress(t)
 	term := projectTerminal(t, packages.Linked(t, t.TempDir(), frameworks...), "limits: [{name: exports, rate: 1/h, burst: 500}]")
-	page := pageBlocks(t, guide)
+	page := pageBlocks(t, languageGuides...)
 	// Without a login, the key is the client's address.
 	route := func(i int, user, nobody string) string { return replaced(t, page["Limit a route"][i], user, nobody) }
 	fastAPI := fastAPISite + route(0, "current_user_id", "None")
@@ -105,7 +105,7 @@ func TestGuideProbesARoute(t *testing.T) {
 		{"Django", "shop.py", django + `urlpatterns = [urls.path("export", export)]`, uvicorn + "--interface wsgi shop:application --port "},
 		{"Express", "shop.cjs", fmt.Sprintf(expressSite, route(3, "req.user.id", "undefined")), "node shop.cjs "},
 	} {
-		command := regexp.MustCompile(".*" + c.name).FindString(page["Verify the limit"][0])
+		command := regexp.MustCompile(".*" + c.name).FindString(strings.Join(page["Verify the limit"], ""))
 		term.saveProgram(t, c.file, c.program)
 		term.run(t, aimedAt(t, command, term.startOnPort(t, c.command)))
 	}
@@ -146,7 +146,7 @@ with %s:
 // The guide's view is tried, then one that is limited in all its methods, then a limit against floods, and then a fake client.
 func TestGuideProtectsTheLoginOfDjango(t *testing.T) {
 	term := projectTerminal(t, packages.Linked(t, t.TempDir(), "django"), readDoc(t, "example/limits.yaml"))
-	term.saveProgram(t, "login.py", fmt.Sprintf(djangoLogin, pageBlocks(t, guide)["Count only some responses"][0], inlineCode(t, guide, "override_settings")))
+	term.saveProgram(t, "login.py", fmt.Sprintf(djangoLogin, examples(t, "Limit the login route")[2], inlineCode(t, "python.md", "override_settings")))
 	const five = "200 200 200 200 200 429\n"
 	want := strings.Repeat("(200, 302) "+five, 2) + five + "302\n"
 	if got := string(term.run(t, "mkdir registration; touch registration/login.html; python3 login.py")); got != want {
@@ -169,10 +169,10 @@ func skip(c *client.Client, handler http.Handler) { %s; panic(http.ListenAndServ
 
 func TestGuideInGo(t *testing.T) {
 	t.Parallel()
-	page, term := pageBlocks(t, guide), newTerminal(t, guideLimits)
+	page, term := pageBlocks(t, languageGuides...), newTerminal(t, guideLimits)
 	addrs := []string{harness.FreeAddr(t), harness.FreeAddr(t), harness.FreeAddr(t)}
-	remote := replaced(t, page["Go client"][0], `":3000"`, `"`+addrs[0]+`"`)
-	remote = replaced(t, remote, `10.0.0.1:8081", "10.0.0.2:8081"}`, term.node.GRPC+`"}, Timeout: time.Minute`)
+	remote := replaced(t, page["Limit all routes"][0], `":3000"`, `"`+addrs[0]+`"`)
+	remote = replaced(t, remote, `127.0.0.1:8081", "127.0.0.1:8091", "127.0.0.1:8101"}`, term.node.GRPC+`"}, Timeout: time.Minute`)
 	embed := replaced(t, page["Embedded node"][0], `"shop-headless:7946"}`, `}, Gossip: "127.0.0.1:0", Ports: embedded.Ports{Peer: peer}`)
 	term.save(t, "main.go", fmt.Sprintf(goSite, guideLimits, remote, embed, addrs[1], page[skipping][3], addrs[2]))
 	term.build(t, "shop")
@@ -181,7 +181,7 @@ func TestGuideInGo(t *testing.T) {
 		waitListening(t, "shop", addrs[i])
 		wantLimited(t, fmt.Sprint("127.0.46.", i+1), addrs[i], exempt...)
 	}
-	term.run(t, replaced(t, page["Go client"][1], "127.0.0.1:3000", addrs[0]))
+	term.run(t, replaced(t, page["Verify the limit"][2], "127.0.0.1:3000", addrs[0]))
 }
 
 // Each call in the table of operations runs with the names that it leaves open. A wrong argument would raise.
@@ -197,7 +197,7 @@ result = limiter.check("tokens", key)
 const limiter = new Client({ urls: ["http://127.0.0.1:8080"] }), key = "node", limit = "tokens", used = 7, cost = 340, headers = {};
 const result = await limiter.check({ limit, key }), { period } = result, { signal } = new AbortController();
 `
-	_, table, _ := strings.Cut(readDoc(t, guide), "| Task | Python | Node.js |\n|---|---|---|\n")
+	_, table, _ := strings.Cut(readDoc(t, "clients.md"), "| Task | Python | Node.js |\n|---|---|---|\n")
 	table, _, _ = strings.Cut(table, "\n\n")
 	call := regexp.MustCompile("`(?:with limiter.)?(\\w+\\([^`]*\\))[^`]*`")
 	for row := range strings.Lines(table) {

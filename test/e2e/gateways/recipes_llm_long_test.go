@@ -60,7 +60,7 @@ await call(1, () => ["exhausted", 1]);
 )
 
 func llmBudget(t *testing.T, p packages.Project) {
-	blocks := examples(t, "LLM budget")
+	blocks := examples(t, "Give each user an LLM budget")
 	// Nothing refills during the test.
 	term := projectTerminal(t, p, strings.NewReplacer("60/m", "1/h", "/day", "/876000h").Replace(blocks[0]))
 	term.saveProgram(t, "budget.py", program(t, "budget.py"))

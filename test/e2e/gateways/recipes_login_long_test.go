@@ -47,14 +47,14 @@ func attempt(addr, from, user, password string) string {
 
 func login(t *testing.T, p packages.Project) {
 	packages.NeedExpress(t)
-	blocks := examples(t, "Login protection")
-	express, commands := blocks[2], blocks[3]
+	express, commands := examples(t, "Limit the login route")[0], examples(t, "Unlock an account")[0]
 	term := projectTerminal(t, p, readDoc(t, "example/limits.yaml"))
 	term.saveExample(t, accounts)
 	var addr string
 	for i, command := range []string{"node app.cjs", "python3 -m flask --app app run --port 3000"} {
 		addr = term.serve(t, command, expressBefore+express+expressAfter)
 		user, from := []string{"bob", "alice"}[i], func(host int) string { return fmt.Sprintf("127.0.%d.%d", 42+i, host) }
+		term.run(t, aimedAt(t, examples(t, "Verify the login")[0], addr)+"tokenring key reset login-user probe; tokenring key reset login-address 127.0.0.1")
 
 		for range 21 {
 			sendRaw(t, from(1), addr, "GET /login") // which is no attempt
@@ -98,7 +98,7 @@ func login(t *testing.T, p packages.Project) {
 	for range 6 {
 		attempt(addr, "127.0.44.1", "alice", "guess")
 	}
-	method, path, _ := strings.Cut(inlineCode(t, "recipes.md", "DELETE /v1/keys"), " ")
+	method, path, _ := strings.Cut(inlineCode(t, "login.md", "DELETE /v1/keys"), " ")
 	term.node.Operate(method, path, "")
 	if got := attempt(addr, "127.0.44.1", "alice", "right"); got != "in" {
 		t.Errorf("after the emailed link: %s", got)

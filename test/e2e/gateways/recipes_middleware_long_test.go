@@ -56,6 +56,8 @@ func saasMiddleware(t *testing.T, p packages.Project) {
 		t.Errorf("the usage is %v, expected only 92 for acme until %s", rows, end.Format(time.DateOnly))
 	}
 
+	term.run(t, "tokenring key reset per-second acme\n"+aimedAt(t, examples(t, "Bill a route")[3], services[flask]))
+
 	term.node.Kill()
 	for command, addr := range services {
 		if got := sendRaw(t, "127.0.41.2", addr, "GET /hello", pro); got.Status != http.StatusTooManyRequests {

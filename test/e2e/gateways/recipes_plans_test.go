@@ -75,11 +75,13 @@ func (term terminal) readCSV(t *testing.T, name string) (rows []map[string]strin
 
 func TestRecipeSaaSPlans(t *testing.T) {
 	server{program: "curl"}.need(t)
-	blocks := examples(t, "SaaS plans")
-	begin, free, pro, reprice, boost, export := blocks[1], blocks[2], blocks[3], blocks[4], blocks[5], blocks[6]
+	exports, changes := examples(t, "Export the usage"), examples(t, "Change a plan")
+	begin, export, reprice, boost := exports[0], exports[1], changes[0], changes[1]
+	pro := examples(t, "Bill without a client library")[0]
+	free := replaced(t, pro, `"plan":"pro",`, "")
 	// The recipe's billing day may begin during the test, so a day that is two weeks away takes its place.
 	end := time.Now().UTC().AddDate(0, 0, 14)
-	term, used := newTerminal(t, blocks[0]), int64(0)
+	term, used := newTerminal(t, examples(t, "Define the plans")[0]), int64(0)
 	check := func(command string, perSecond, monthly int64) {
 		t.Helper()
 		out := term.run(t, strings.Replace(command, `"anchor_day":17`, fmt.Sprintf(`"anchor_day":%d`, end.Day()), 1))

@@ -11,17 +11,17 @@ import (
 	"github.com/tokenring/tokenring/test/support/harness"
 )
 
-// routeEdits makes the changes to the shipped files that docs/recipes.md describes.
+// routeEdits makes the changes to the shipped files that their guides describe.
 func routeEdits(t *testing.T, program string) map[string]string {
 	if program == "nginx" {
-		blocks := examples(t, "nginx")
+		blocks := examples(t, "Limit routes in nginx")
 		return map[string]string{
 			"\nserver {":        "\n" + blocks[0] + "server {",
 			"\n    location / ": "\n" + blocks[1] + "location / ",
 			"proxy_pass http://tokenring/v1/authorize/default?deny_status=403;": blocks[2],
 		}
 	}
-	blocks := examples(t, "Caddy")
+	blocks := examples(t, "Limit routes in Caddy")
 	return map[string]string{"route {\n": "route {\n" + blocks[0], "rewrite /v1/authorize/default?": blocks[1]}
 }
 

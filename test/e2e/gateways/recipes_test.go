@@ -8,7 +8,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
-	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -18,52 +18,70 @@ import (
 	"github.com/tokenring/tokenring/test/support/repo"
 )
 
-// recipes lists each heading of docs/recipes.md that has code blocks, with the number of blocks that its test
-// runs. To add a recipe, write its section, add it here, and write a test that calls examples.
-var recipes = map[string]int{
-	"Limits per route and method":         1,
-	"nginx":                               3,
-	"Caddy":                               2,
-	"Login protection":                    4,
-	"Growing lockouts":                    1,
-	"Workers under a vendor's rate":       1,
-	"Wait in a shell script":              1,
-	"Wait at a gateway":                   1,
-	"Workers under a vendor's two limits": 2, // test/e2e/cluster
-	"Priorities":                          1,
-	"SaaS plans":                          7,
-	"Quota notices":                       1,
-	"LLM budget":                          1,
-	"Middleware":                          3,
+// recipes lists the headings of the task guides that have code blocks, with their page and the number of blocks that a test runs.
+var recipes = map[string]struct {
+	page   string
+	blocks int
+}{
+	"Limits per route and method":         {"gateways.md", 1},
+	"Limit routes in nginx":               {"nginx.md", 3},
+	"Limit routes in Caddy":               {"caddy.md", 2},
+	"Define the login limits":             {"login.md", 1},
+	"Limit the login route":               {"login.md", 3},
+	"Verify the login":                    {"login.md", 1},
+	"Unlock an account":                   {"login.md", 1},
+	"Growing lockouts":                    {"login.md", 1},
+	"Workers under a vendor's rate":       {"vendors.md", 1},
+	"Wait in a shell script":              {"vendors.md", 1},
+	"Wait at a gateway":                   {"vendors.md", 1},
+	"Workers under a vendor's two limits": {"vendors.md", 2}, // test/e2e/cluster
+	"Priorities":                          {"plans.md", 1},
+	"Define the plans":                    {"billing.md", 1},
+	"Bill a route":                        {"billing.md", 4},
+	"Export the usage":                    {"billing.md", 2},
+	"Change a plan":                       {"billing.md", 2},
+	"Quota notices":                       {"billing.md", 1},
+	"Bill without a client library":       {"billing.md", 1},
+	"Give each user an LLM budget":        {"llm-budget.md", 1},
 }
 
-// recipeBlocks returns the code blocks of docs/recipes.md by the heading above them.
-func recipeBlocks(t *testing.T) map[string][]string { return pageBlocks(t, "recipes.md") }
+var (
+	taskGuides     = []string{"login.md", "billing.md", "vendors.md", "llm-budget.md"}
+	languageGuides = []string{"python.md", "nodejs.md", "go.md"}
+)
 
-func pageBlocks(t *testing.T, name string) map[string][]string {
+// pageBlocks returns the code blocks of some pages by the heading above them, in the order of the pages.
+func pageBlocks(t *testing.T, names ...string) map[string][]string {
 	t.Helper()
 	blocks := map[string][]string{}
-	for _, b := range manual.Blocks(t, repo.Path("docs", name)) {
-		blocks[b.Heading] = append(blocks[b.Heading], b.Text)
+	for _, name := range names {
+		for _, b := range manual.Blocks(t, repo.Path("docs", name)) {
+			blocks[b.Heading] = append(blocks[b.Heading], b.Text)
+		}
 	}
 	return blocks
 }
 
-// examples returns the code blocks under a heading of docs/recipes.md.
+// examples returns the code blocks under a heading in recipes.
 func examples(t *testing.T, heading string) []string {
 	t.Helper()
-	blocks := recipeBlocks(t)[heading]
-	if len(blocks) == 0 || len(blocks) != recipes[heading] {
-		t.Fatalf("docs/recipes.md has %d code blocks under %q, and the tests run %d", len(blocks), heading, recipes[heading])
+	recipe, listed := recipes[heading]
+	if !listed {
+		t.Fatalf("no test runs the code under %q", heading)
+	}
+	blocks := pageBlocks(t, recipe.page)[heading]
+	if len(blocks) != recipe.blocks {
+		t.Fatalf("docs/%s has %d code blocks under %q, and the tests run %d", recipe.page, len(blocks), heading, recipe.blocks)
 	}
 	return blocks
 }
 
-// program returns a file in docs/recipes, which the page must link to.
+// program returns a file in docs/recipes, which a guide must link to.
 func program(t *testing.T, name string) string {
 	t.Helper()
-	if !strings.Contains(readDoc(t, "recipes.md"), "](recipes/"+name+")") {
-		t.Fatalf("docs/recipes.md has no link to recipes/%s", name)
+	links := func(page string) bool { return strings.Contains(readDoc(t, page), "](recipes/"+name+")") }
+	if !slices.ContainsFunc(taskGuides, links) {
+		t.Fatalf("no guide links to recipes/%s", name)
 	}
 	return readDoc(t, "recipes/"+name)
 }
@@ -89,31 +107,22 @@ func replaced(t *testing.T, example, from, to string) string {
 }
 
 func TestEveryRecipeIsTested(t *testing.T) {
-	for heading := range recipeBlocks(t) {
+	for heading := range pageBlocks(t, taskGuides...) {
 		examples(t, heading)
 	}
 }
 
-// In the recipes that quote the example application, each block of Python or YAML is a part of the file that was last linked above it.
 func TestRecipesQuoteTheExample(t *testing.T) {
-	linkOrExcerpt := regexp.MustCompile(`(?s)\]\((example/[\w.]+)\)|` + "```(?:python|yaml)\n(?:limits:\n)?(.*?)```")
-	for heading, expected := range map[string]int{"Login protection": 2, "SaaS plans": 1, "Middleware": 3} {
-		_, section, _ := strings.Cut(readDoc(t, "recipes.md"), "\n## "+heading+"\n")
-		section, _, _ = strings.Cut(section, "\n## ")
-		file, excerpts := "", 0
-		for _, found := range linkOrExcerpt.FindAllStringSubmatch(section, -1) {
-			link, excerpt := found[1], found[2]
-			if link != "" {
-				file = link
-				continue
+	route := examples(t, "Bill a route")
+	for file, excerpts := range map[string][]string{
+		"limits.yaml": {examples(t, "Define the login limits")[0], examples(t, "Define the plans")[0]},
+		"plans.py":    {route[0]},
+		"app.py":      {examples(t, "Limit the login route")[1], route[1], route[2]},
+	} {
+		for _, excerpt := range excerpts {
+			if !strings.Contains(readDoc(t, "example/"+file), "\n"+strings.TrimPrefix(excerpt, "limits:\n")) {
+				t.Errorf("this is not in the example's %s:\n%s", file, excerpt)
 			}
-			excerpts++
-			if file == "" || !strings.Contains(readDoc(t, file), "\n"+excerpt) {
-				t.Errorf("%s: this is not in the file that is linked above it, %q:\n%s", heading, file, excerpt)
-			}
-		}
-		if excerpts != expected {
-			t.Errorf("%s has %d excerpts, expected %d", heading, excerpts, expected)
 		}
 	}
 }
@@ -142,21 +151,20 @@ func sendRaw(t *testing.T, from, to, line string, headers ...string) harness.Rep
 	return harness.Reply{Status: resp.StatusCode, Header: resp.Header}
 }
 
-// These tests put the code of docs/clients.md between what it leaves to the reader, and run it against a node.
+// These tests put the code of the language guides between what they leave to the reader, and run it against a node.
 
 const (
-	guide       = "clients.md"
 	skipping    = "Skip static files and health checks"
 	guideLimits = "limits: [{name: api, rate: 1/h, burst: 2}, {name: default, rate: 1/h, burst: 2}]"
 )
 
 func TestEveryBlockOfTheGuideIsTested(t *testing.T) {
 	tested := map[string]int{
-		"First check": 2, "Limit a route": 4, skipping: 4, "Count only some responses": 1, "Slots": 1, "Test without a node": 2,
-		"Verify the limit": 1, "Go client": 2, "Embedded node": 1,
-		"Production": 4, // test/e2e/manual
+		"First check": 2, "Limit a route": 4, skipping: 4, "Shut down": 1, "Test without a node": 2,
+		"Verify the limit": 3, "Limit all routes": 1, "Embedded node": 1,
+		"Production": 6, "Install": 3, "Install without a clone": 1, // test/e2e/manual and test/e2e/dist
 	}
-	page := pageBlocks(t, guide)
+	page := pageBlocks(t, languageGuides...)
 	if !maps.EqualFunc(page, tested, func(blocks []string, n int) bool { return len(blocks) == n }) {
 		t.Errorf("the tests run %v, and the page has %q", tested, page)
 	}

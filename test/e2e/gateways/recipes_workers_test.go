@@ -87,8 +87,8 @@ func TestRecipeWaitOverHTTP(t *testing.T) {
 
 func TestRecipeWaitAndPauseInAShellScript(t *testing.T) {
 	term := newTerminal(t, examples(t, "Workers under a vendor's two limits")[0])
-	term.run(t, inlineCode(t, "recipes.md", "tokenring check requests,tokens"))
-	term.run(t, inlineCode(t, "recipes.md", "tokenring check tokens"))
+	term.run(t, inlineCode(t, "vendors.md", "tokenring check requests,tokens"))
+	term.run(t, inlineCode(t, "vendors.md", "tokenring check tokens"))
 	if a, err := term.node.Check(t.Context(), harness.Check{Limit: "tokens", Key: "vendor"}); err != nil || a.Allowed {
 		t.Errorf("during the pause: %+v, %v", a, err)
 	}

@@ -33,7 +33,7 @@ func TestEnvoyRules(t *testing.T) {
 		wait.For(t, harness.Slow, "a denial", func() bool { return c.call(p, "shop", "user", "ann") == http.StatusTooManyRequests })
 
 		more := "unlimited: true}}\n  - {domain: blog, descriptors: [{key: user, rate_limit: {unit: day}}]}"
-		changed := decode(t, rendered(t, parse(t, strings.Replace(example, "unit: day, requests_per_unit: 5}}", more, 1))))
+		changed := decode(t, rendered(t, parse(t, strings.Replace(example, "unit: hour, requests_per_unit: 20}}", more, 1))))
 		if !reflect.DeepEqual(changed.pod, c.objects.pod) {
 			t.Error("a change of the rules would replace the pods")
 		}

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -61,7 +62,8 @@ func TestProductionClients(t *testing.T) {
 	)
 	files := map[string]string{"python": "client.py", "js": "client.mjs", "go": "client.go"}
 	blocks := []manual.Block{{Language: "sh", Text: clusterForClients}}
-	for _, b := range section(t, "docs/clients.md", "Production") {
+	examples := slices.Concat(section(t, "docs/python.md", "Production"), section(t, "docs/nodejs.md", "Production"), section(t, "docs/go.md", "Production"))
+	for _, b := range examples {
 		if b.Runnable() {
 			blocks = append(blocks, b)
 			continue

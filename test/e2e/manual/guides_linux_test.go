@@ -38,12 +38,17 @@ var guides = map[string]string{
 
 // elsewhere names the tests for commands that need more than a shell, by their page or their first words.
 var elsewhere = map[string]string{
-	"docs/recipes.md":       "TestEveryRecipeIsTested",
-	"docs/install.md":       "TestInstallPage TestPackage TestPythonClientIsInstalled TestRecipesWithThePackages TestGoClientIsAdded",
+	"docs/login.md":         "TestEveryRecipeIsTested",
+	"docs/billing.md":       "TestEveryRecipeIsTested",
+	"docs/vendors.md":       "TestEveryRecipeIsTested",
+	"docs/python.md":        "TestEveryBlockOfTheGuideIsTested TestProductionClients TestPythonClientIsInstalled",
+	"docs/nodejs.md":        "TestEveryBlockOfTheGuideIsTested TestProductionClients TestRecipesWithThePackages",
+	"docs/go.md":            "TestEveryBlockOfTheGuideIsTested TestProductionClients TestGoClientIsAdded",
+	"docs/install.md":       "TestInstallPage TestPackage",
 	"docs/frameworks.md":    "TestHono",
 	"docs/proxy.md":         "TestProxyPage",
 	productionPage:          "TestProductionPage",
-	"README.md":             "TestMakeRun",
+	"README.md":             "TestReadme",
 	"sudo install -g":       "TestSecurityPage",
 	"sudo tokenring backup": "TestProductionPage",
 	"sudo systemctl":        "TestProductionPage",
@@ -57,19 +62,9 @@ var elsewhere = map[string]string{
 	"openapi-generator-cli": "TestGeneratedClients",
 	examplePage:             "TestMakeExample",
 
-	`export TOKENRING_CA="$PWD/callers/`: "TestProductionClients",
+	"docs/hosts.md": "TestHostIsReplaced TestHostIsRetired",
 
-	"old=":                  "TestHostIsReplaced TestHostIsRetired",
-	`ssh -t "$old"`:         "TestHostIsReplaced TestHostIsRetired",
-	`rm "shop-eu/ca/hosts/`: "TestHostIsReplaced TestHostIsRetired",
-	"join=":                 "TestHostIsReplaced TestHostIsRetired",
-	"tokenring usage api\ntokenring doctor\n": "TestHostIsReplaced TestHostIsRetired",
-
-	`ssh -t "${others[0]}"`:                 "TestHostIsReplaced",
-	`ssh "${others[0]}"`:                    "TestHostIsReplaced",
-	`scp -r tokenring_*.deb "shop-eu/$new"`: "TestHostIsReplaced",
-	"tokenring gaps\n":                      "TestHostIsReplaced",
-
+	"tokenring usage api\ntokenring doctor\n": "TestLostDirectoriesAreReturned",
 	"sudo mv -T": "TestLostDirectoriesAreReturned",
 
 	"tokenring init --cluster shop-eu --out new-ca": "TestCAsAreReplaced",

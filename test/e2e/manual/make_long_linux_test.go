@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"testing"
 
@@ -16,11 +15,11 @@ import (
 	"github.com/tokenring/tokenring/test/support/testneed"
 )
 
-// TestMakeRun starts the cluster as the README's first command does, in a copy of the tree without tags, and follows the page.
-// TestMakeExample and CI run the other two commands of that block.
-func TestMakeRun(t *testing.T) {
+// TestReadme follows the page in a copy of the tree without tags. TestMakeExample and CI run its last two commands.
+func TestReadme(t *testing.T) {
 	testneed.Namespaces(t)
 	testneed.Program(t, "curl")
+	testneed.Program(t, "python3")
 	top := repo.Path()
 	dir := t.TempDir()
 	if out, err := exec.Command("sh", "-c", `tar -C "$0" --exclude=./bin --exclude=./.git --exclude=./test -c . | tar -C "$1" -x`, top, dir).CombinedOutput(); err != nil {
@@ -28,23 +27,16 @@ func TestMakeRun(t *testing.T) {
 	}
 	shell := exec.Command("bash", "-c")
 	shell.Dir, shell.SysProcAttr = dir, &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
-	shell.Env = append(os.Environ(), packages.OfflinePip(t, "flask")...)
-	shell.Env = append(shell.Env, "PYTHONPATH="+repo.Path("test/e2e/manual/testdata/patient"))
 	blocks := manual.Blocks(t, repo.Path("README.md"))
-	blocks[0].Text = blocks[0].Text[:len("make run")] + "\n"
+	last := &blocks[len(blocks)-1]
+	last.Text = last.Text[:len("make run")] + "\n"
 	blocks = append(blocks,
 		manual.Block{Language: "sh", Text: `bin/tokenring version | grep -F "$(cat cmd/tokenring/version.txt)"`},
-		manual.Block{Language: "sh", Text: `curl -sI '127.0.0.1:3000/search?[1-11]' | grep -i ^Retry-After`})
-	printed := manual.Run(t, shell, "unset ARGS MAKEFLAGS # of the make that runs this test", blocks)
-	if strings.Count(printed, " 200 OK") != 10 || strings.Count(printed, " 429 TOO MANY") != 1 {
-		t.Errorf("want 200 ten times and 429 once:\n%s", printed)
-	}
-	if !strings.Contains(printed, "The site is limited.") {
-		t.Errorf("the probe's verdict is not that of the README:\n%s", printed)
-	}
+		manual.Block{Language: "sh", Text: `[[ $(<"$_log") != *INFO* ]]`})
+	manual.Run(t, shell, "unset ARGS MAKEFLAGS # of the make that runs this test\npython3 -m http.server 3000", blocks)
 }
 
-// TestPythonClientIsInstalled follows the installation page in a project that has no virtual environment yet.
+// TestPythonClientIsInstalled follows the guide in a project that has no virtual environment yet.
 func TestPythonClientIsInstalled(t *testing.T) {
 	t.Parallel()
 	testneed.Namespaces(t)
@@ -54,5 +46,5 @@ func TestPythonClientIsInstalled(t *testing.T) {
 	shell.Env = append(shell.Env, packages.OfflinePip(t)...)
 	shell.Env = append(shell.Env, "CLONE="+clone)
 	verify := manual.Block{Language: "sh", Text: ".venv/bin/python -c 'from tokenring import Client'"}
-	manual.Run(t, shell, "", append(section(t, "docs/install.md", "Python"), verify))
+	manual.Run(t, shell, "", append(section(t, "docs/python.md", "Install"), verify))
 }

@@ -48,7 +48,7 @@ for host in 10.0.0.{1,2,3,4}; do
 done
 `
 
-// loseAllDisks takes the backups of docs/operations.md, empties every data directory, restores them, and accepts the gaps.
+// loseAllDisks takes the backups of docs/backup.md, empties every data directory, restores them, and accepts the gaps.
 const loseAllDisks = `
 saved() { grep -rq acme /run/10.0.0.?/root/var/lib/tokenring; }
 eventually saved
@@ -74,10 +74,10 @@ tokenring members | grep -w node-1
 [[ $(tokenring usage api -o csv) == *acme,1,* ]]
 `
 
-// TestProductionPage runs the page as it is written, and then the commands of docs/operations.md on the cluster that it has set up.
+// TestProductionPage runs the page as it is written, and then the commands of docs/backup.md on the cluster that it has set up.
 func TestProductionPage(t *testing.T) {
 	t.Parallel()
-	const page = "docs/operations.md"
+	const page = "docs/backup.md"
 	script := variables(t, page, "Backup", "backup") + variables(t, page, "Restore", "restore", "start") + variables(t, page, "Rename a node or cluster", "rename")
 	script += loseAllDisks + afterProductionPage + renameNode
 	// These hosts have no site. TestProbesOfTheManual runs that command, and TestInstallPage builds the package.

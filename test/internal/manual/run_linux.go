@@ -21,7 +21,7 @@ type step struct {
 
 // steps returns what a reader does with a block: run it, or save it under the name in its first line.
 func (b Block) steps() (all []step) {
-	switch name := regexp.MustCompile(`^# ([\w.-]+\.yaml|app\.py)\n`).FindStringSubmatch(b.Text); {
+	switch name := regexp.MustCompile(`^# ([\w.-]+\.yaml)\n`).FindStringSubmatch(b.Text); {
 	case name != nil:
 		return []step{{code: fmt.Sprintf("cat >%s <<'END'\n%sEND", name[1], b.Text)}}
 	case b.Language == "sh":
@@ -49,7 +49,7 @@ var servers = []struct{ command, before, after string }{
 	{"tokenring serve", "stop_node", "_node=$!; await tokenring health"},
 	{"nginx", ":", "await listening 8000"},
 	{"python3 -m http.server", ":", "await listening 3000"},
-	{"bin/venv/bin/flask run", ":", "await listening 3000"},
+	{"bin/tokenring proxy", "stop_node", "_node=$!; await listening 8077"},
 	{"redis-server", ":", "await listening 6379"},
 }
 

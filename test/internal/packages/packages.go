@@ -95,17 +95,20 @@ func WithClone(tb testing.TB, dir string, modules ...string) Project {
 	return p
 }
 
-// InstallCommand returns the command on the installation page that begins with a text.
+// InstallCommand returns the command of pip or npm in the guides that begins with a text.
 func InstallCommand(tb testing.TB, start string) string {
 	tb.Helper()
-	return manual.Command(tb, repo.Path("docs/install.md"), start)
+	if strings.HasPrefix(start, "npm") {
+		return manual.Command(tb, repo.Path("docs/nodejs.md"), start)
+	}
+	return manual.Command(tb, repo.Path("docs/python.md"), start)
 }
 
-// OfflinePip returns the variables with which pip, in an empty virtual environment, can install the Python client and the
-// named packages without PyPI. The wheels are made from the system's packages.
-func OfflinePip(tb testing.TB, names ...string) []string {
+// OfflinePip returns the variables with which pip, in an empty virtual environment, can install the Python client
+// without PyPI. The wheels are made from the system's packages.
+func OfflinePip(tb testing.TB) []string {
 	tb.Helper()
-	names = append([]string{"h11", "setuptools", "wheel"}, names...)
+	names := []string{"h11", "setuptools", "wheel"}
 	interpreter, wheels := Python(tb, append([]string{"ensurepip"}, names...)...), tb.TempDir()
 	args := append([]string{repo.Path("test/internal/packages/wheels.py"), wheels}, names...)
 	if out, err := exec.Command(interpreter, args...).CombinedOutput(); err != nil {

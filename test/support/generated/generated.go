@@ -3,6 +3,7 @@ package generated
 
 import (
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -21,6 +22,17 @@ func Keep(tb testing.TB, path, text string) {
 	if kept, err := os.ReadFile(path); err != nil || string(kept) != text {
 		tb.Errorf("%s is stale (%v): run make reference", path, err)
 	}
+}
+
+// KeepTable is Keep for the first table below a heading, on a page that several packages generate.
+func KeepTable(tb testing.TB, path, heading, table string) {
+	tb.Helper()
+	page, err := os.ReadFile(path)
+	at := regexp.MustCompile(`\n## ` + heading + `\n[^|]*((?:\|.*\n)+)`).FindSubmatchIndex(page)
+	if at == nil {
+		tb.Fatalf("%s has no table below %q: %v", path, heading, err)
+	}
+	Keep(tb, path, string(page[:at[2]])+table+string(page[at[3]:]))
 }
 
 // Row returns a row of a Markdown table.

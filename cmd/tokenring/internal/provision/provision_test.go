@@ -405,3 +405,22 @@ func TestProtectUsage(t *testing.T) {
 	}
 	add(request("d"), true)
 }
+
+func TestRemovalMistakes(t *testing.T) {
+	t.Chdir(t.TempDir())
+	removal := func(old string, hosts ...string) Request {
+		r := request(hosts...)
+		r.Remove = old
+		return r
+	}
+	run(t, request("a", "b"))
+	refuses(t, removal("c"), "expected one of a b")
+	refuses(t, removal("a", "b"), "already a host")
+	key := read(t, "out/a/peer.key")
+	run(t, removal("a"))
+	if !slices.Contains(slices.Collect(maps.Values(tree(t))), string(key)) {
+		t.Error("the files of the removed host are gone")
+	}
+	refuses(t, removal("a"), "not a host")
+	refuses(t, removal("b"), "only host")
+}
