@@ -10,19 +10,19 @@ WORKDIR /src
 # A separate layer, so that modules are downloaded again only when they change.
 COPY go.mod go.sum ./
 RUN go mod download
-COPY docs/deploy/flags.sh docs/deploy/
+COPY cmd/tokenring/packaging/flags.sh cmd/tokenring/packaging/
 # The largest dependencies take most of a build, so they are compiled in a layer too.
-RUN CGO_ENABLED=0 go build $(docs/deploy/flags.sh) github.com/redis/go-redis/v9 github.com/valyala/fasthttp github.com/hashicorp/memberlist \
+RUN CGO_ENABLED=0 go build $(cmd/tokenring/packaging/flags.sh) github.com/redis/go-redis/v9 github.com/valyala/fasthttp github.com/hashicorp/memberlist \
     github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3 github.com/prometheus/client_golang/prometheus/promhttp \
     go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc
 
 # Reported by `tokenring version`.
 ARG VERSION
 COPY . .
-RUN CGO_ENABLED=0 go build $(docs/deploy/flags.sh) -ldflags "$(docs/deploy/flags.sh link "$VERSION")" \
+RUN CGO_ENABLED=0 go build $(cmd/tokenring/packaging/flags.sh) -ldflags "$(cmd/tokenring/packaging/flags.sh link "$VERSION")" \
     -o /out/tokenring ./cmd/tokenring && \
     mkdir /out/data /out/bin /out/licenses && ln -s /tokenring /out/bin/ratelimit && ln -s /tokenring /out/bin/tokenring && \
-    cp LICENSE /out/licenses && docs/deploy/notices.sh >/out/licenses/NOTICES
+    cp LICENSE /out/licenses && cmd/tokenring/packaging/notices.sh >/out/licenses/NOTICES
 
 FROM scratch
 

@@ -5,7 +5,7 @@ COMPOSE ?= $(shell docker compose version >/dev/null 2>&1 && echo docker compose
 
 # Everything is compiled in one way, so that no target compiles again what another one has.
 export CGO_ENABLED = 0
-BUILD_FLAGS := $(shell docs/deploy/flags.sh)
+BUILD_FLAGS := $(shell cmd/tokenring/packaging/flags.sh)
 GOFLAGS += $(BUILD_FLAGS)
 export GOFLAGS
 
@@ -22,7 +22,7 @@ help: ## Lists the targets
 
 .PHONY: build
 build: ## Builds bin/tokenring
-	@go build -ldflags "$$(docs/deploy/flags.sh link '$(VERSION)')" -o bin/tokenring ./cmd/tokenring
+	@go build -ldflags "$$(cmd/tokenring/packaging/flags.sh link '$(VERSION)')" -o bin/tokenring ./cmd/tokenring
 
 # Both are fetched when they are needed: in go.mod they would bring a hundred modules more. The first one gets
 # no time and no random number, so that the same program gives the same file.
@@ -38,11 +38,11 @@ DIST = bin/dist
 
 .PHONY: dist
 dist: ## Builds the archives and packages of a release, VERSION=v1.2.3, in bin/dist
-	@VERSION="$(VERSION)" VERSION_ORIGIN="$(origin VERSION)" PLATFORMS="$(PLATFORMS)" DIST="$(DIST)" SBOM="$(SBOM)" NFPM="$(NFPM)" docs/deploy/dist.sh
+	@VERSION="$(VERSION)" VERSION_ORIGIN="$(origin VERSION)" PLATFORMS="$(PLATFORMS)" DIST="$(DIST)" SBOM="$(SBOM)" NFPM="$(NFPM)" cmd/tokenring/packaging/dist.sh
 
 .PHONY: clients
 clients: ## Builds the wheel and the npm tarball of the Python and Node.js clients in bin/dist
-	@VERSION="$(VERSION)" VERSION_ORIGIN="$(origin VERSION)" DIST="$(DIST)" docs/deploy/dist.sh clients
+	@VERSION="$(VERSION)" VERSION_ORIGIN="$(origin VERSION)" DIST="$(DIST)" cmd/tokenring/packaging/dist.sh clients
 
 .PHONY: image
 image: ## Builds the container image tokenring:VERSION
@@ -244,11 +244,12 @@ model: ## Checks a model of handover and claim with spin, in three minutes
 	@sha256sum test/simulation/model/ownership.pml test/simulation/model/run.sh >test/simulation/model/checked.sha256
 
 .PHONY: lint
-lint: ## Runs gofmt, vet and staticcheck, and checks licences and that builds are reproducible
+lint: ## Runs gofmt, vet, staticcheck and actionlint, and checks licences and that builds are reproducible
 	@test -z "$$(gofmt -l .)" || { echo "gofmt -l:"; gofmt -l .; exit 1; }
 	go vet $(ALL_TIERS) ./...
 	GOARCH=386 go vet ./transport/client ./transport/embedded
 	go tool -modfile=test/tools/go.mod staticcheck $(ALL_TIERS) ./...
+	go run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12 .github/workflows/test.yml
 	@test/scripts/licences.sh
 	@test/scripts/reproducible.sh
 

@@ -8,7 +8,7 @@ import (
 	"regexp"
 )
 
-// builtInZones is the version of Go's own time zone data. It is set at link time, from docs/deploy/tzdata.sh.
+// builtInZones is the version of Go's own time zone data. It is set at link time, from cmd/tokenring/packaging/tzdata.sh.
 var builtInZones string
 
 // zoneData names a copy of the IANA time zone database.

@@ -19,7 +19,7 @@ if [[ "$*" != *-only* || "$*" == *F2[0239]* ]]; then
 fi
 cd "$top"
 if [[ "$*" != *-only* || "$*" == *F29* ]]; then PATH=$(test/scripts/programs.sh gateways):$PATH; fi
-flags=$(docs/deploy/flags.sh)
+flags=$(cmd/tokenring/packaging/flags.sh)
 go build $flags -o "$bin/tokenring" ./cmd/tokenring
 
 releases=($(awk '/^[^#]/ {print $1}' test/support/released/commits))

@@ -23,6 +23,6 @@ func TestBinaryLinksNoTemplates(t *testing.T) {
 	}
 	if bytes.Contains(binary, []byte("text/template.(*Template).execute")) { // html/template calls it too
 		t.Error("the binary executes text/template or html/template: look for a call of Execute, also in a new dependency, of Cobra's Set*Template methods, " +
-			"or for a build without the flags of docs/deploy/flags.sh")
+			"or for a build without the flags of cmd/tokenring/packaging/flags.sh")
 	}
 }

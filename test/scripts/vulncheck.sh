@@ -36,7 +36,7 @@ http://* | https://*)
 	;;
 esac
 
-out=$(GOFLAGS="$(go env GOFLAGS) $(docs/deploy/flags.sh)" go tool -modfile=test/tools/go.mod govulncheck -db "$db" "${@:-./...}" 2>&1)
+out=$(GOFLAGS="$(go env GOFLAGS) $(cmd/tokenring/packaging/flags.sh)" go tool -modfile=test/tools/go.mod govulncheck -db "$db" "${@:-./...}" 2>&1)
 code=$?
 # The database may fail after the probe, and without curl there is no probe.
 lost='fetching vulnerabilities: .*(dial tcp|connection reset|timeout|EOF|unexpected status: 5).*'

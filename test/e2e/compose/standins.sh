@@ -72,7 +72,7 @@ import() {
 # Lists the files in the build cache of this machine that the build in the Dockerfile can use. Without them
 # the build takes two minutes.
 cached() {
-	CGO_ENABLED=0 go list $(docs/deploy/flags.sh) -deps -export -f '{{.Export}}' ./cmd/tokenring >"$work/outputs"
+	CGO_ENABLED=0 go list $(cmd/tokenring/packaging/flags.sh) -deps -export -f '{{.Export}}' ./cmd/tokenring >"$work/outputs"
 	find "$1" -name '*-a' -exec cat {} + |
 		awk 'NR == FNR { gsub(/.*\/|-d$/, ""); wanted[$0]; next }
 			$3 in wanted { print substr($2, 1, 2) "/" $2 "-a\n" substr($3, 1, 2) "/" $3 "-d" }' "$work/outputs" - |

@@ -50,15 +50,15 @@ func buildPackage(t *testing.T, path string) {
 	t.Helper()
 	type entry struct{ Src, Dst string }
 	var spec struct{ Contents []entry }
-	text, err := os.ReadFile(repo.Path("docs/deploy/nfpm.yaml"))
+	text, err := os.ReadFile(repo.Path("cmd/tokenring/packaging/nfpm.yaml"))
 	must(t, err)
 	must(t, yaml.Unmarshal(text, &spec))
 	tree := t.TempDir()
-	for _, e := range append(spec.Contents, entry{"docs/deploy/postinstall.sh", "DEBIAN/postinst"}) {
+	for _, e := range append(spec.Contents, entry{"cmd/tokenring/packaging/postinstall.sh", "DEBIAN/postinst"}) {
 		source := repo.Path(e.Src)
 		if e.Src == "tokenring" {
 			source = harness.Binary(t)
-		} else if !strings.HasPrefix(e.Src, "docs/deploy/") {
+		} else if !strings.HasPrefix(e.Src, "docs/deploy/") && e.Dst != "DEBIAN/postinst" {
 			continue
 		}
 		command(t, "install", "-D", source, filepath.Join(tree, e.Dst))

@@ -53,7 +53,7 @@ func build(name string, flag func(dir string) (string, error)) (string, error) {
 
 // compile builds the program from a source tree.
 func compile(source, path string, flags ...string) error {
-	common, err := exec.Command(repo.Path("docs/deploy/flags.sh")).Output()
+	common, err := exec.Command(repo.Path("cmd/tokenring/packaging/flags.sh")).Output()
 	if err != nil {
 		return fmt.Errorf("read the build flags: %w", err)
 	}

@@ -3,7 +3,7 @@
 # files depend on the commit and the version alone, so that anybody can build a release again and compare it.
 # With the argument "clients", it only builds the packages for Python and Node.js.
 set -euo pipefail
-cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 : "${VERSION:?}" "${DIST:?}"
 
 if [[ ! $VERSION =~ ^v[0-9]+\.[0-9]+\.[0-9]+(-[a-z]+\.?[0-9]+)?$ ]]; then
@@ -39,8 +39,8 @@ out=$(realpath -m "$DIST") || {
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-# Files below docs that only builds and tests use, or that work only in a clone.
-unshipped='^docs/deploy/([^/]*\.sh|nfpm\.yaml|\.gitattributes)$|^docs/example/run\.sh$|_test\.'
+# Files below docs that only tests use, or that work only in a clone.
+unshipped='^docs/example/run\.sh$|_test\.'
 
 # The binaries of the release may not run on this machine. Go caches this one, which has no commit in it.
 completion() { go run -buildvcs=false ./cmd/tokenring completion "$1"; } # shell
@@ -49,7 +49,7 @@ completion() { go run -buildvcs=false ./cmd/tokenring completion "$1"; } # shell
 common() { # directory
 	mkdir -p "$1/completion"
 	sources README.md LICENSE Dockerfile docker-compose.yml docs | grep -zvE "$unshipped" | xargs -0 cp --parents -t "$1"
-	docs/deploy/notices.sh >"$1/NOTICES"
+	cmd/tokenring/packaging/notices.sh >"$1/NOTICES"
 	completion bash >"$1/completion/tokenring.bash"
 	completion zsh >"$1/completion/_tokenring"
 	completion fish >"$1/completion/tokenring.fish"
@@ -69,13 +69,13 @@ platform() { # os arch
 	local name=tokenring_${VERSION}_$1_$2 format
 	echo "dist: builds for $1/$2" # which takes minutes the first time
 	cp -r "$work/common" "$work/$name"
-	GOOS=$1 GOARCH=$2 go build -ldflags "$(docs/deploy/flags.sh link "$VERSION")" \
+	GOOS=$1 GOARCH=$2 go build -ldflags "$(cmd/tokenring/packaging/flags.sh link "$VERSION")" \
 		-o "$work/$name/tokenring" ./cmd/tokenring
 	$SBOM -version "$VERSION" -output "$out/$name.sbom.json" "$work/$name/tokenring"
 	normalize "$work/$name"
 	archive "$name" >"$out/$name.tar.gz"
 	[[ $1 == linux ]] || return 0
-	cp docs/deploy/{nfpm.yaml,postinstall.sh,preremove.sh,postremove.sh} "$work/$name"
+	cp cmd/tokenring/packaging/{nfpm.yaml,postinstall.sh,preremove.sh,postremove.sh} "$work/$name"
 	for format in deb rpm; do
 		(cd "$work/$name" && ARCH=$2 $NFPM package --config nfpm.yaml --packager "$format" --target "$out/")
 	done
