@@ -71,6 +71,7 @@ if $is_dead; then
 	lose_power $old
 	eventually has_members 2
 else
+	if [[ $new == "$old" ]]; then ssh $old systemctl stop tokenring; fi # the step must not wait for a node that is down
 	step 1
 	is_erased $old
 fi

@@ -22,6 +22,8 @@ func (c *cluster) planRemoval(name string, added, sans []host, protectUsage bool
 	old := parsed[0]
 	others := slices.DeleteFunc(slices.Clone(c.hosts), func(h host) bool { return h == old })
 	switch at := slices.IndexFunc(added, func(h host) bool { return slices.Contains(others, h) }); {
+	case len(others) == len(c.hosts) && exists(filepath.Join(c.dir, removedDir, string(old))):
+		return plan{}, fmt.Errorf("--remove: %q is not a host of this cluster any more: the steps of its removal are below %s", old, c.path(removedDir))
 	case len(others) == len(c.hosts):
 		return plan{}, fmt.Errorf("--remove: %q is not a host of this cluster: expected one of %s", old, words(c.hosts))
 	case len(others) == 0:
@@ -81,7 +83,7 @@ func (r removal) steps() (text string) {
 	return text
 }
 
-const awaitStop = "until tokenring doctor --before-stop; do sleep 5; done"
+const awaitStop = "while systemctl is-active -q tokenring && ! tokenring doctor --before-stop; do sleep 5; done"
 
 // on returns a command that calls the node of a host.
 func (r removal) on(h host, command string) string {
@@ -98,8 +100,8 @@ If the host is dead, keep it powered off, and skip this step.
   %s | grep -x 'No open gaps.' &&
   ssh -t %[1]s sudo rm -r /etc/tokenring /var/lib/tokenring
 
-While a gap is open, that erases nothing. If the gap names the old node, start
-it again, and repeat this step.
+While "tokenring gaps" lists a gap, that erases nothing. If the gap names the
+old node, start it again, and repeat this step.
 `
 
 func (r removal) stop() string {
@@ -109,9 +111,10 @@ func (r removal) stop() string {
 	return fmt.Sprintf(stopText, r.old, r.on(r.others[0], "tokenring gaps"))
 }
 
-const fetchText = `Fetch the limits, access tokens and gossip keys from a running node:
+const fetchText = `Fetch the limits, access tokens and gossip keys from a running node. Go on only
+if this succeeds:
 
-  ssh -t %s 'umask 077; sudo tar -cf - -C /etc/tokenring limits.yaml tokens.yaml gossip.keys > current.tar'
+  ssh -t %s 'umask 077; sudo tar -cf - -C /etc/tokenring limits.yaml tokens.yaml gossip.keys > current.tar' &&
 %s  ssh %[1]s rm current.tar
 
 `
@@ -125,7 +128,7 @@ new config.yaml. After a key rotation, put the key in use into its gossip.keys.
 	}
 	unpack := ""
 	for _, h := range r.added {
-		unpack += fmt.Sprintf("  ssh %s cat current.tar | tar -xf - -C %s\n", r.others[0], r.path(string(h)))
+		unpack += fmt.Sprintf("  ssh %s cat current.tar | tar -xf - -C %s &&\n", r.others[0], r.path(string(h)))
 	}
 	return fmt.Sprintf(fetchText, r.others[0], unpack) + adapt
 }

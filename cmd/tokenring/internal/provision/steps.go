@@ -100,7 +100,7 @@ func (c *cluster) renewalSteps(dir string, hosts []host) string {
 
 func (c *cluster) startSteps(hosts []host) string {
 	if !hosts[0].isLoopback() {
-		return "Install the package on each host. Then replace its settings and limits, and\nstart the node:\n\n" +
+		return "Install the package on each new host. Then replace its settings and limits, and\nstart the node:\n\n" +
 			installLoop(c.path(), hosts, " && sudo systemctl enable --now tokenring") +
 			"\nWithout the package, copy each directory to its host, and run\n\"tokenring serve --config HOST/config.yaml\" there.\n"
 	}

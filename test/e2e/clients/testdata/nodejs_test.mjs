@@ -379,10 +379,13 @@ test("withRateLimit holds a slot until the body ends or the client leaves", asyn
 
 test("the checks of one turn share a request and keep their headers, unless they are traced", async (t) => {
   const http = createRequire(`${process.cwd()}/`)("node:http"), send = http.request;
-  for (const [added, requests] of [[{}, 3], [{ traceparent: "00" }, 4]]) {
+  for (const [added, requests] of [[{}, 2], [{ traceparent: "00" }, 3]]) {
     const { mock } = t.mock.method(http, "request", (options) => send({ ...options, headers: { ...options.headers, ...added } }));
     const own = new Client({ urls, timeout: 60000 }), check = (cost) => own.check({ limit: "twenty", key: `turn-${requests}-${cost}`, cost });
-    await check(0);
+    const batches = () => mock.calls.filter((call) => call.arguments[0].path.startsWith("/v1/checks")).length;
+    do await Promise.all([0, 0, 0].map(check));
+    while (!added.traceparent && batches() < 2); // the first batch is empty, and proves the route
+    mock.resetCalls();
     const results = await Promise.all([1, 2, 3].map(check));
     assert.deepEqual(results.map((result) => result.headers["X-RateLimit-Remaining"]), ["19", "18", "17"]);
     assert.equal(mock.calls.filter((call) => call.arguments[0].method === "POST").length, requests);
