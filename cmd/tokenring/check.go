@@ -292,7 +292,7 @@ func figures(a adminapi.CheckResult, withUsed bool) string {
 	case a.Banned && a.Burst == 0:
 		return "banned"
 	case a.Burst == 0 && !a.Degraded:
-		return "a burst of 0, which denies everything"
+		return "a quota or burst of 0, which denies everything"
 	case a.Degraded && *a.Allowed:
 		line = "by the failure policy"
 	case a.Degraded:

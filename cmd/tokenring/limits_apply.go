@@ -80,7 +80,7 @@ func applyLimits(c *cobra.Command, p *adminPort, data []byte, set *limits.Set, p
 		}
 	}
 	if n := countMissing(set, after.Limits); n > 0 && !prune {
-		text += fmt.Sprintf("limits or overrides that are not in the file and stay: %d; --prune deletes them\n", n)
+		text += fmt.Sprintf("limits or overrides that are not in the file and stay: %d; --prune deletes them, unless --protect-usage keeps them\n", n)
 	}
 	return show(c, p.format, resp.JSON, text)
 }

@@ -106,7 +106,7 @@ var explanations = map[Reason]explanation{
 		"Raise --max-keys or --max-memory, and accept the gap."},
 	Full: {"was not counted, for lack of room for new keys: raise --max-keys or --max-memory",
 		"Raise --max-keys or --max-memory, and accept the gap."},
-	NotKept: {"was not kept, since keep_usage had passed or was not set on every node, a clock was wrong, or an edit changed the limit's kind, period, secret or colocate_with",
+	NotKept: {"was not kept, since keep_usage had passed or was not set on every node, a clock was wrong, or an edit changed the limit's kind, period, identify, secret or colocate_with",
 		"Give all nodes the intended limit, with keep_usage, and accept the gap. --protect-usage refuses such edits."},
 	Pending: {"has yet to reach its owner: export again",
 		"Repair the network between the node and the others. The gap closes once the usage has arrived. " +

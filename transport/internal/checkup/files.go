@@ -65,12 +65,17 @@ func (found *Findings) onDifferences(all Setups) {
 	}
 }
 
-func (found *Findings) onGossipKeys(all Setups) {
-	const addKey = "the key that tokenring keyring install has printed on the first line of "
+const addKey = "the key that tokenring keyring install has printed on the first line of "
+
+func (found *Findings) onUnsavedKey(all Setups) {
 	if nodes := all.Where(func(s Setup) bool { return s.KeyUnsaved }); nodes != "" {
 		found.add(Files, Fault, "Before they restart, put "+addKey+"their --gossip-keys. With a writable --data, nodes save each rotation themselves.",
 			"The gossip key in use is not saved on %s, so they could not join again after a restart.", nodes)
 	}
+}
+
+func (found *Findings) onGossipKeys(all Setups) {
+	found.onUnsavedKey(all)
 	if nodes := all.Where(func(s Setup) bool { return s.KeyOnlyInData }); nodes != "" {
 		found.add(Files, Hint, "For a new host or disk, put "+addKey+"its --gossip-keys.",
 			"The gossip key in use is only in the data directory of %s, so a node cannot join with their key file alone.", nodes)

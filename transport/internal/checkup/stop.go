@@ -15,6 +15,7 @@ var BeforeStop = []Check{
 	{Name: Links, OKSummary: "no broken or slow link would delay the handover", strict: true},
 	{Name: Capacity, OKSummary: "the other nodes have room for the buckets", strict: true},
 	{Name: Data, OKSummary: "no write to --data has failed", strict: true},
+	{Name: Files, OKSummary: "no node would restart without the gossip key in use", strict: true},
 	{Name: Redis, OKSummary: "Redis responds, or is not the backend", strict: true},
 	{Name: Gaps, OKSummary: "no billed usage is waiting for its owner", strict: true},
 }
@@ -39,6 +40,7 @@ func OfStop(all []Report, nodes []Member, setups Setups, open []usage.OpenGap, r
 	var problems Findings
 	problems.onProblems(all)
 	found.addAll(slices.DeleteFunc(problems, func(f Finding) bool { return f.Check != Data }))
+	found.onUnsavedKey(setups)
 	if redis {
 		found.onFailingRedis(setups)
 	}
