@@ -56,6 +56,20 @@ func (s *Store) isErased(key func() string, b *algo.Cell) bool {
 	return e.covers(b, t.Limit, t.Version)
 }
 
+// dropErased removes the discarded buckets from a partition of a stash. After a rollback, it could send them to an owner that knows no erasures.
+func (s *Store) dropErased(partition int) {
+	sh := &s.shards[partition]
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	for i := len(sh.entries) - 1; i >= 0; i-- {
+		if b := &sh.entries[i]; s.isErased(b.key, &b.Cell) {
+			sh.remove(i)
+			s.replicaKeys.Add(-1)
+			sh.writer = 0 // the counters of one id must never restart from zero
+		}
+	}
+}
+
 // eraseBefore empties a discarded bucket that is about to meet another version of its limit, and reports whether it has.
 func (s *Store) eraseBefore(b *algo.Cell, next Limit, version uint64, now calendar.Moment) bool {
 	own := b.Rule.Value()

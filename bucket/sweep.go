@@ -24,6 +24,9 @@ func (s *Store) Sweep(shards int) int {
 	for range min(shards, len(s.shards)) {
 		at := int((s.nextShard.Add(1) - 1) % uint64(len(s.shards)))
 		dropped += s.sweepShard(at)
+		if stash := s.budget.stash.Load(); stash != nil {
+			stash.dropErased(at)
+		}
 	}
 	return dropped
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/tokenring/tokenring/bucket"
 	"github.com/tokenring/tokenring/node/protocol"
@@ -164,12 +165,21 @@ func (r *Registry) eraseUsage(edits []Entry) error {
 	return nil
 }
 
+// An erasureError is an OlderNodesError for --discard-usage.
+type erasureError struct{ *OlderNodesError }
+
+func (e erasureError) Unwrap() error { return e.OlderNodesError }
+
+func (e erasureError) Error() string {
+	return fmt.Sprintf("older nodes would bill the discarded usage of limit %q again: upgrade %s first", e.Limit, strings.Join(e.Nodes, ", "))
+}
+
 func (r *Registry) checkErasable(name string) error {
 	if r.Isolated() {
 		return fmt.Errorf("the usage of limit %q cannot be erased, since this node has not reached its cluster: use another node", name)
 	}
 	if older := r.config.Older(protocol.ProductChanges); len(older) > 0 && !r.config.InRedis {
-		return fmt.Errorf("older nodes would bill the discarded usage again: %w", &OlderNodesError{name, older})
+		return erasureError{&OlderNodesError{name, older}}
 	}
 	return nil
 }

@@ -68,6 +68,7 @@ tokenring usage api
 
 const renameNode = `
 ssh 10.0.0.1 "systemctl stop tokenring && sed -i 's/^id:.*/id: node-1/' /etc/tokenring/config.yaml"
+[[ $(ssh 10.0.0.1 'TOKENRING_ADMIN=10.0.0.2:8082 TOKENRING_CA=/etc/tokenring/tls.crt tokenring health 2>&1 || :') == *127.0.0.1:8080* ]]
 ssh 10.0.0.1 "$rename"
 ssh 10.0.0.1 systemctl start tokenring
 tokenring members | grep -w node-1

@@ -72,6 +72,12 @@ func (found *Findings) onUnsavedKey(all Setups) {
 		found.add(Files, Fault, "Before they restart, put "+addKey+"their --gossip-keys. With a writable --data, nodes save each rotation themselves.",
 			"The gossip key in use is not saved on %s, so they could not join again after a restart.", nodes)
 	}
+	isRotated := all.Where(func(s Setup) bool { return s.KeyOnlyInData }) != ""
+	older := all.Where(func(s Setup) bool { return !s.KeyInFile && !s.KeyOnlyInData && !s.KeyUnsaved })
+	if isRotated && older != "" {
+		found.add(Files, Fault, "Before they restart, put "+addKey+"--gossip-keys on every node.",
+			"The gossip key was rotated, but the release on %s cannot save it.", older)
+	}
 }
 
 func (found *Findings) onGossipKeys(all Setups) {

@@ -12,7 +12,8 @@ type Setup struct {
 	OpenToStrangers bool `json:"open_to_strangers,omitempty"` // other hosts reach its gossip or peer port, and need no keys to join
 	AcceptPlain     bool `json:"accept_plain,omitempty"`
 
-	// The file of --gossip-keys lacks the key in use, and the data directory has it, or lacks it too.
+	// Where the gossip key in use is saved. A node without keys, or of a release before v0.7.0, sets none of these.
+	KeyInFile     bool `json:"key_in_file,omitempty"`
 	KeyOnlyInData bool `json:"key_only_in_data,omitempty"`
 	KeyUnsaved    bool `json:"key_unsaved,omitempty"`
 

@@ -46,6 +46,7 @@ func TestBeforeStop(t *testing.T) {
 		"a full disk":         {func(s *state) { s.reports[1].Troubles = map[string]int{report.NotKept: 1} }, Data},
 		"Redis is down":       {func(s *state) { s.redis, s.setups[0].Reply.RedisError = true, "refused" }, Redis},
 		"an unsaved key":      {func(s *state) { s.setups[0].Reply.KeyUnsaved = true }, Files},
+		"a new key, old node": {func(s *state) { s.setups = append(s.setups, Setups{{Node: "b", Reply: Setup{KeyOnlyInData: true}}}...) }, Files},
 		"owed usage":          {gap(usage.Pending), Gaps},
 		"a node is cut off":   {gap(usage.Silent), Gaps},
 		"this one is cut off": {gap(usage.Isolated), Gaps},

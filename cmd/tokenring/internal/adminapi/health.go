@@ -1,6 +1,7 @@
 package adminapi
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -38,7 +39,7 @@ func readHealth(resp Response, err error) (warning string, _ error) {
 // OwnHealth is Health for the node on this host, or on a workstation for that in TOKENRING_ADMIN.
 func OwnHealth(ctx context.Context) (warning string, err error) {
 	addr := ownNode(ctx, os.Environ())
-	if remote := HTTP.At(addr).onSecuredAdminHost(ctx); remote != nil {
+	if remote := HTTP.At(addr).onSecuredAdminHost(ctx); remote != nil && !hostsANode() {
 		return remote.Health(ctx)
 	}
 	warning, err = readHealth(ownReadyz(ctx, addr))
@@ -55,6 +56,12 @@ func OwnHealth(ctx context.Context) (warning string, err error) {
 		return "", errors.New("not ready: " + view.NotReady)
 	}
 	return view.Warning, nil
+}
+
+// hostsANode reports whether this machine is set up to run a node. If that node is down, another must not answer for its health.
+func hostsANode() bool {
+	_, err := os.Stat("/var/lib/tokenring") // the package's service creates it at its first start
+	return err == nil || cmp.Or(os.Getenv("TOKENRING_CONFIG"), os.Getenv("TOKENRING_DATA"), os.Getenv("TOKENRING_JOIN")) != ""
 }
 
 // ownNode returns the HTTP address of the node that runs with the same variables as this command, as it does for
