@@ -67,7 +67,7 @@ func TestAuthorizeBelievesOnlyProxies(t *testing.T) {
 	conn := dial(t, addr)
 	conn.send(get("/v1/authorize/per-key", "X-Api-Key: k", "X-Forwarded-For: 203.0.113.9"))
 	conn.receive("GET")
-	if got := l.checks(); !slices.Equal(got, []node.Check{{Limit: "per-key", Key: "127.0.0.1", Cost: 1}}) {
+	if got := l.checks(); !slices.Equal(got, []node.Check{{Limit: "per-key", Key: "127.0.0.1", Cost: 1, Identified: true}}) {
 		t.Errorf("asked %+v, want the address of the peer", got)
 	}
 }
@@ -78,7 +78,7 @@ func TestAuthorizeSeveralLimits(t *testing.T) {
 	conn := dial(t, addr)
 	conn.send(get("/v1/authorize/api,per-key", "X-Api-Key: k", "X-Forwarded-For: 203.0.113.9"))
 	conn.receive("GET")
-	want := []node.Check{{Limit: "api", Key: "203.0.113.9", Cost: 1, Joint: true, Itemized: true}, {Limit: "per-key", Key: "k", Cost: 1, Itemized: true}}
+	want := []node.Check{{Limit: "api", Key: "203.0.113.9", Cost: 1, Identified: true, Joint: true, Itemized: true}, {Limit: "per-key", Key: "k", Cost: 1, Identified: true, Itemized: true}}
 	if got := l.checks(); !slices.Equal(got, want) {
 		t.Errorf("asked %+v, want %+v", got, want)
 	}
