@@ -82,8 +82,12 @@ func (s *Store) eraseBefore(b *algo.Cell, next Limit, version uint64, now calend
 	return true
 }
 
-// eraseEither empties whichever of two versions of a bucket was discarded, before they are merged.
-func (s *Store) eraseEither(a, b *algo.Cell, now calendar.Moment) {
+// eraseBeforeMerge empties whichever of two versions of a bucket was discarded, before they are merged.
+func (s *Store) eraseBeforeMerge(key string, a, b *algo.Cell, now calendar.Moment) {
+	if s.erasureOf(a).before != 0 { // b may come from a node with outdated limits, so its version does not show the discard
+		next := s.nextTake(key, a)
+		s.eraseBefore(a, next.Limit, next.Version, now)
+	}
 	ofA, ofB := a.Rule.Value(), b.Rule.Value()
 	if !s.eraseBefore(a, Limit(ofB.Limit), ofB.Version, now) {
 		s.eraseBefore(b, Limit(ofA.Limit), ofA.Version, now)

@@ -200,7 +200,7 @@ func (o *operator) auditSale(s *sale, r *salesReport) {
 	isKnown := s.origin.machine != o.stranger
 	least, most := count(s.allowed && began && ended && isKnown), count(s.allowed && (began || ended))
 	if s.erased && got > 0 {
-		o.failf("%s #%d was discarded, but counts in %s", s.key, s.digit, r.name)
+		o.failf("%s #%d was discarded, but counts in %s, which has %d", s.key, s.digit, r.name, r.used[s.key]+r.used[secretKey(s.key)])
 	}
 	if least <= got && got <= most {
 		return

@@ -424,9 +424,12 @@ func (b *Cell) PreferBilled(other *Cell, current func(*Cell) Limit, now calendar
 	}
 	switch inForce := current(newer); {
 	case !inForce.KeepsUsage() || n.Preserves(inForce):
-	case o.KeepsUsage() && inForce.Preserves(o.Limit):
+	case o.KeepsUsage() && (inForce.Preserves(o.Limit) || o.Preserves(inForce)): // keep_usage may have been raised or shortened since
 		newer.adoptBilledQuota(older, now)
 		return
+	}
+	if n.KeepsUsage() && !o.IsQuota() && current(older).KeepsUsage() {
+		older.adoptBilledQuota(newer, now) // what a rate has yet to refill is no usage to bill
 	}
 	if n.KeepsUsage() && o.IsQuota() && !n.samePeriodLength(o.Limit) {
 		older.setHistory("") // a period of the old length may end later than the billed one, and would win the merge

@@ -44,13 +44,14 @@ type Book struct {
 
 	mu           sync.Mutex // guards the fields below, and those of all watches that are not atomic
 	histories    map[string]*History
-	changed      map[string]bool // the names that the next call of Changes returns
-	restored     map[string]bool // the quotas that have buckets on disk
-	mayBeBilled  map[string]bool // the limits whose histories are saved and sent even if they have no quota
-	joined       bool            // this node has received the cluster's edits of limits
-	assumesUsage bool            // Resume treats each billed quota as used: see AssumeUsage
-	isAlone      bool            // at the last check, this node had reached no node that it should join
-	isUrgent     bool            // a change should not wait for the next periodic write
+	changed      map[string]bool  // the names that the next call of Changes returns
+	restored     map[string]bool  // the quotas that have buckets on disk
+	mayBeBilled  map[string]bool  // the limits whose histories are saved and sent even if they have no quota
+	oldestKept   map[string]int64 // for the next Poll: when the oldest period of each quota in use began
+	joined       bool             // this node has received the cluster's edits of limits
+	assumesUsage bool             // Resume treats each billed quota as used: see AssumeUsage
+	isAlone      bool             // at the last check, this node had reached no node that it should join
+	isUrgent     bool             // a change should not wait for the next periodic write
 }
 
 // inForce is an immutable snapshot of the current limits, with a tracker of the checks (a watch) for each.
@@ -83,6 +84,7 @@ func New(current func() *limits.Set, now func() time.Time) *Book {
 	b := &Book{
 		limits: current, now: now, wake: make(chan struct{}, 1),
 		histories: map[string]*History{}, changed: map[string]bool{}, restored: map[string]bool{}, mayBeBilled: map[string]bool{},
+		oldestKept: map[string]int64{},
 	}
 	b.current.Store(new(inForce))
 	b.pins.Store(&map[string]limits.Terms{})
@@ -144,7 +146,7 @@ func (b *Book) follow() (now int64) {
 	}
 	for name, w := range before.watches {
 		if next.watches[name] != w {
-			b.advance(w, now)
+			b.advanceKept(before.set, w, now)
 			b.markChanged(name) // so that other nodes learn exactly when the old definition ended
 		}
 	}
@@ -238,6 +240,15 @@ func (b *Book) advance(w *watch, now int64) (hasBuckets bool) {
 	return hasBuckets
 }
 
+// advanceKept is advance, and notes for the next Poll which periods w's definition has deleted. An edit may replace that definition
+// between the end of a period and that Poll.
+func (b *Book) advanceKept(set *limits.Set, w *watch, now int64) {
+	if b.advance(w, now) && w.billing.Quota.IsQuota() {
+		begin, _ := set.Resolve(w.name, "").Limit.Period(time.Unix(0, now).Add(-w.billing.Keep()))
+		b.oldestKept[w.name] = max(b.oldestKept[w.name], begin.UnixNano())
+	}
+}
+
 // Poll brings the history up to date. Call it at least once per second. joined says that this node has received the
 // cluster's edits of limits. For each quota in use, onQuota gets the time of its first check, and the time up to which
 // its periods were deleted because keep_usage had passed. onQuota must not call the book.
@@ -252,9 +263,12 @@ func (b *Book) Poll(joined bool, onQuota func(name string, first, discarded int6
 	watches := b.current.Load().watches
 	for name, h := range b.histories {
 		w := watches[name]
-		if w != nil && b.advance(w, now) && w.billing.Quota.IsQuota() {
-			oldestKept, _ := b.current.Load().set.Resolve(name, "").Limit.Period(time.Unix(0, now).Add(-w.billing.Keep()))
-			onQuota(name, h.firstQuotaCheck(), oldestKept.UnixNano())
+		if w != nil {
+			b.advanceKept(b.current.Load().set, w, now)
+		}
+		if date, isInUse := b.oldestKept[name]; isInUse {
+			onQuota(name, h.firstQuotaCheck(), date)
+			delete(b.oldestKept, name)
 		}
 		if w == nil && h.isObsolete(now) {
 			delete(b.histories, name)
