@@ -82,16 +82,20 @@ func (s *Store) eraseBefore(b *algo.Cell, next Limit, version uint64, now calend
 	return true
 }
 
-// eraseBeforeMerge empties whichever of two versions of a bucket was discarded, before they are merged.
-func (s *Store) eraseBeforeMerge(key string, a, b *algo.Cell, now calendar.Moment) {
-	if s.erasureOf(a).before != 0 { // b may come from a node with outdated limits, so its version does not show the discard
-		next := s.nextTake(key, a)
-		s.eraseBefore(a, next.Limit, next.Version, now)
-	}
+// eraseBeforeMerge empties whichever of two versions of a bucket was discarded, and reports whether that is a.
+func (s *Store) eraseBeforeMerge(key string, a, b *algo.Cell, now calendar.Moment) bool {
 	ofA, ofB := a.Rule.Value(), b.Rule.Value()
-	if !s.eraseBefore(a, Limit(ofB.Limit), ofB.Version, now) {
-		s.eraseBefore(b, Limit(ofA.Limit), ofA.Version, now)
+	if s.eraseBefore(a, Limit(ofB.Limit), ofB.Version, now) {
+		return true
 	}
+	s.eraseBefore(b, Limit(ofA.Limit), ofA.Version, now)
+	// b may come from a node with outdated limits, so that only the current ones show the discard.
+	if !s.isErased(func() string { return key }, a) {
+		return false
+	}
+	*a = algo.NewCell(a.Rule, a.LongKey())
+	a.Fill(now)
+	return true
 }
 
 // SpansEdit reports whether Join would merge a state with a quota's bucket that has another version of the limit. The result of

@@ -34,10 +34,10 @@ func (s *Store) Join(partition int, states []State) (inexact int) {
 		}
 		s.update(sh, &st, func(b *entry, now calendar.Moment) algo.Change {
 			rule := b.Rule
-			s.eraseBeforeMerge(st.Key, &b.Cell, &other, now)
+			erased := s.eraseBeforeMerge(st.Key, &b.Cell, &other, now)
 			b.PreferBilled(&other, func(version *algo.Cell) algo.Limit { return algo.Limit(s.nextTake(st.Key, version).Limit) }, now)
 			c, exact := b.Join(other, now)
-			if b.Rule != rule {
+			if b.Rule != rule || erased {
 				c.Scope = algo.AllChanged
 			}
 			if !exact {
