@@ -65,6 +65,7 @@ func getLimits(c *cobra.Command, p *adminPort, args []string) error {
 		text string
 		err  error
 	)
+	p.WantsDifferences = p.format == formatText
 	if len(args) > 0 {
 		var l admin.Limit
 		l, resp, err = p.Limit(c.Context(), args[0])

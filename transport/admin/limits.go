@@ -69,8 +69,17 @@ func (h limitHandlers) register(mux router, book billingBook) {
 	mux.HandleFunc("DELETE /v1/limits/{name}/overrides", h.delete)
 }
 
-func (h limitHandlers) list(w http.ResponseWriter, _ *http.Request) {
-	h.showAll(w, editResult{Warnings: h.registry.Differences("")})
+func (h limitHandlers) list(w http.ResponseWriter, r *http.Request) {
+	h.showAll(w, editResult{Warnings: h.differences(r, "")})
+}
+
+// differences says how the limits differ from this node's file. A request must ask for that, since programs compare the responses
+// of several nodes. It does so in a header, since older nodes reject unknown query parameters.
+func (h limitHandlers) differences(r *http.Request, name string) []string {
+	if r.Header.Get("Prefer") != "differences" {
+		return nil
+	}
+	return h.registry.Differences(name)
 }
 
 func (h limitHandlers) showAll(w http.ResponseWriter, result editResult) {
@@ -96,7 +105,7 @@ func (h limitHandlers) get(w http.ResponseWriter, r *http.Request) {
 	}
 	var result editResult
 	if id.Key == "" {
-		result.Warnings = h.registry.Differences(id.Limit)
+		result.Warnings = h.differences(r, id.Limit)
 	}
 	h.show(w, id, result)
 }

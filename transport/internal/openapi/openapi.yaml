@@ -408,6 +408,7 @@ paths:
       <<: &adminOperation {tags: [admin], security: *operator}
       operationId: listLimits
       summary: List all limits with their overrides
+      description: "With the header `Prefer: differences`, `warnings` says what differs from this node's limits file, and why."
       responses:
         <<: *adminErrors
         "200": &limitList
@@ -453,6 +454,7 @@ paths:
       <<: *adminOperation
       operationId: getLimit
       summary: Get a limit with its overrides
+      description: "With the header `Prefer: differences`, `warnings` says what differs from this node's limits file, and why."
       parameters:
         - name: most
           in: query

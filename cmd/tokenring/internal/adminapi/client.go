@@ -31,8 +31,9 @@ const confirmHeader = "X-RateLimit-Confirm-Discard"
 type Client struct {
 	Addr string // host:port
 
-	OnWarning    func(text string) // if not nil, receives each warning in a response header
-	DiscardUsage bool              // lets edits erase billed usage
+	OnWarning        func(text string) // if not nil, receives each warning in a response header
+	DiscardUsage     bool              // lets edits erase billed usage
+	WantsDifferences bool              // responses with limits warn of those that differ from the limits file
 	// ConfirmDiscard, if not nil, is called when the node wants consent to erase billed usage. Consent sets
 	// DiscardUsage, so that a retried edit does not ask again.
 	ConfirmDiscard func(refusal error) bool
@@ -91,6 +92,9 @@ func (c *Client) send(ctx context.Context, r request) (Response, error) {
 		req.Header.Set("Content-Type", "application/json")
 		req.Header.Set("Prefer", "hints")
 		req.Header.Set("User-Agent", "tokenring") // with Go's default, nodes assume an older CLI that drops newer fields
+	}
+	if c.WantsDifferences {
+		req.Header.Set("Prefer", "differences")
 	}
 	maps.Copy(req.Header, r.condition)
 	if r.knownFields { // without the header, nodes assume that this CLI knows only the limit fields of v0.4.0
