@@ -63,6 +63,7 @@ TEST_BINARY := $(CURDIR)/bin/test/tokenring
 TEST = TEST_BINARY='$(TEST_BINARY)' go test -vet=off
 # These saturate a core, or time a failover under a steady load. With a fraction of a core, that load leaves no time to move partitions.
 ALONE = Million|MemoryOfWaitingBatches|WorkersShareAVendor|^Test(SplitAndHeal|MinNodesHoldsTheLimitInASplit|(Kill|Silence|Standstill)UnderLoad|ZoneKill)
+ALONE := $(ALONE)|^Test(HostIsReplaced|MinNodesFullStop|UnevenZonesAtMaxMemory|ZoneAndMinNodesBesideAnOldNode)
 # The packages of -whole download tools. The first ones in SYSTEM take longest. make test-containers runs those of compose.
 SIDE_BY_SIDE = TEST_BINARY='$(TEST_BINARY)' go run ./test/internal/testrun $(TEST_JSON) -whole '/(dist|released)$$' -alone '$(ALONE)'
 SYSTEM = ./test/e2e/nemesis ./test/e2e/dist ./test/upgrade $(shell go list ./test/... | grep -vE '/(simulation(/repeatable)?|compose)$$')

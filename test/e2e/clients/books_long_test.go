@@ -117,6 +117,11 @@ func TestReleasesShareConnections(t *testing.T) {
 	each(t, all, func(t *testing.T, d *driver) {
 		w := startWire(t, d, n, "127.0.0.1:0")
 		c := d.connectAt("raise", patient, w.addr)
+		c.awaitNode(t)
+		w.delay.Store(int64(200 * time.Millisecond))
+		together(8, func(int) reply { return c.call("check", check{Limit: "large", Key: "k"}) }) // the empty batch, which is outside the bound, goes first
+		c.awaitNode(t)
+		w.delay.Store(0)
 		entered := together(120, func(i int) reply { return c.call("enter", check{Limit: "slots", Key: fmt.Sprint("shared-", i%3)}) })
 		w.delay.Store(int64(200 * time.Millisecond)) // so that the releases overlap
 		together(len(entered), func(i int) reply { return c.run(command{Op: "leave", Of: entered[i].ID}) })

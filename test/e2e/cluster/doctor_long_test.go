@@ -136,7 +136,7 @@ func TestDoctorNoticesAWrongClock(t *testing.T) {
 func TestResizingGetsPastDoctor(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile(repo.Path("docs/zones.md"))
-	command := regexp.MustCompile("`tokenring doctor (--ignore .*?)`").FindSubmatch(page)
+	command := regexp.MustCompile("`tokenring doctor (--.*?)`").FindSubmatch(page)
 	if command == nil {
 		t.Fatalf("the page has no command: %v", err)
 	}
@@ -145,12 +145,14 @@ func TestResizingGetsPastDoctor(t *testing.T) {
 		nodes[i].Seeds = []string{nodes[0].Gossip, nodes[1].Gossip, nodes[2].Gossip}
 		nodes[i].Start("--zone", "abcabc"[i:i+1], "--min-nodes", minNodes)
 	}
-	afterStep := func(i int) { awaitDoctor(t, nodes[i], "", strings.Fields(string(command[1]))...) }
+	stop := func(n *harness.Node) {
+		awaitDoctor(t, n, "", strings.Fields(string(command[1]))...)
+		n.Leave()
+	}
 	restart := func(count int, minNodes string) {
 		for i := range count {
-			nodes[i].Leave()
+			stop(nodes[i])
 			start(i, minNodes)
-			afterStep(i)
 		}
 	}
 	for i := range 3 {
@@ -159,7 +161,6 @@ func TestResizingGetsPastDoctor(t *testing.T) {
 	awaitDoctor(t, nodes[0], "")
 	for i := 3; i < 6; i++ {
 		start(i, "4")
-		afterStep(i)
 	}
 	restart(3, "4")
 	awaitDoctor(t, nodes[0], "")
@@ -168,8 +169,7 @@ func TestResizingGetsPastDoctor(t *testing.T) {
 	awaitDoctor(t, nodes[0], "min-nodes: ")
 	fixture.WaitForLog(t, nodes[5], "check=min-nodes")
 	for _, n := range nodes[3:] {
-		n.Leave()
-		afterStep(0)
+		stop(n)
 	}
 	awaitDoctor(t, nodes[0], "")
 }

@@ -15,7 +15,7 @@ func TestPlansInValues(t *testing.T) {
   plans: {pro: {quota: 100000/month}, staff: {unlimited: true}, "1": {burst: 0}}
   plan_from: header:X-Plan
   anchor_day: 31
-  keep_usage: 7d
+  keep_usage: 32d
   overrides:
   - {key: acme, plan: "1", anchor_day: 17, expires: 2099-03-01T00:00:00Z}
   - {key: spam, burst: 0, expires: 2099-03-01}

@@ -19,6 +19,9 @@ const path = "github.com/tokenring/tokenring/"
 // first are the packages that the first release offered. Later ones offer every importable package outside test/.
 var first = []string{"transport/client", "transport/identity", "bucket", "ring", "redisstore", "proto/tokenring/v1"}
 
+// newestProtocol has both names of the constant that is defined as the newest version of the peer protocol.
+var newestProtocol = []string{path + "node/members.MaxProtocol", path + "node/protocol.Max"}
+
 // A program that was written against a release compiles with today's packages.
 func TestReleasedGo(t *testing.T) {
 	today := exported(t, repo.Path(), importable(t, repo.Path()))
@@ -34,8 +37,8 @@ func TestReleasedGo(t *testing.T) {
 				continue
 			}
 			for _, change := range apidiff.Changes(before, today[name]).Changes {
-				// This constant is defined as the newest version of the peer protocol.
-				rises := name == path+"node/members" && strings.HasPrefix(change.Message, "MaxProtocol: value changed")
+				constant, _, _ := strings.Cut(change.Message, ": value changed")
+				rises := slices.Contains(newestProtocol, name+"."+constant)
 				if !change.Compatible && !rises {
 					t.Errorf("package %s breaks programs that were written against %s: %s", name, commit, change.Message)
 				}
