@@ -88,7 +88,7 @@ func askOwnAdmin[T any](ctx context.Context, path string, valid func(*T) bool) (
 // Token returns the access token that the client sends.
 func (c *Client) Token() string { return cmp.Or(Token(), c.ownToken) }
 
-// pinned returns TLS settings that accept only one certificate, whatever names it has.
+// pinned returns TLS settings that accept only the given certificate, and do not verify host names.
 func pinned(certificate []byte) *tls.Config {
 	return &tls.Config{InsecureSkipVerify: true, VerifyConnection: func(s tls.ConnectionState) error {
 		if !bytes.Equal(s.PeerCertificates[0].Raw, certificate) {

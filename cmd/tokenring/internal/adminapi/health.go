@@ -39,8 +39,10 @@ func readHealth(resp Response, err error) (warning string, _ error) {
 // OwnHealth is Health for the node on this host, or on a workstation for that in TOKENRING_ADMIN.
 func OwnHealth(ctx context.Context) (warning string, err error) {
 	addr := ownNode(ctx, os.Environ())
-	if remote := HTTP.At(addr).onSecuredAdminHost(ctx); remote != nil && !hostsANode() {
-		return remote.Health(ctx)
+	if !hostsANode() {
+		if remote := HTTP.At(addr).onSecuredAdminHost(ctx); remote != nil {
+			return remote.Health(ctx)
+		}
 	}
 	warning, err = readHealth(ownReadyz(ctx, addr))
 	isGuess := addr == HTTP.Default && os.Getenv(HTTP.Variable) == ""
